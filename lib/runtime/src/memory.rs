@@ -30,11 +30,13 @@ pub enum MemoryUse {
     Merge,
     /// All queries together, and their responses.
     Query,
+    /// The alerts of rules, and those posted to the Alertmanager.
+    Alerts,
 }
 
 impl MemoryUse {
     /// Every use, in order of declaration.
-    pub const ALL: &[Self] = &[Self::Ingest, Self::Head, Self::Cache, Self::Merge, Self::Query];
+    pub const ALL: &[Self] = &[Self::Ingest, Self::Head, Self::Cache, Self::Merge, Self::Query, Self::Alerts];
 
     /// The name in messages and metric labels.
     pub fn name(self) -> &'static str {
@@ -44,6 +46,7 @@ impl MemoryUse {
             Self::Cache => "cache",
             Self::Merge => "merge",
             Self::Query => "query",
+            Self::Alerts => "alerts",
         }
     }
 }

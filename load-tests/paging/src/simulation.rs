@@ -91,6 +91,7 @@ pub(crate) fn simulate(rules: &Rules, apps: Vec<App>, seed: u64, end: f64) -> Re
             interval: group.interval.unwrap_or(EVALUATION_MS),
             default_query_offset: if group.query_offset.is_none() { LATE_DATA_ALLOWANCE_MS } else { 0 },
             max_alerts_per_rule: usize::MAX,
+            alert_memory: Default::default(),
         };
         groups.push((
             group.next_evaluation(environment.interval, ms(START)) + environment.default_query_offset,

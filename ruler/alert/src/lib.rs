@@ -13,6 +13,7 @@
 
 mod alert;
 pub mod history;
+mod memory;
 mod notification;
 pub mod owner;
 pub mod room;
@@ -25,5 +26,6 @@ pub use alert::{
     Alert, AlertContext, AlertSink, Annotations, CAUSE_OBJECT, FEW_ALERTS, LabelMap, NoContext, fingerprint,
     link_query, remove_findings,
 };
+pub use memory::{AlertCharge, AlertMemory};
 pub use notification::Notification;
 pub use time::{Clock, rfc3339};

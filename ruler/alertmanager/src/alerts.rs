@@ -3,6 +3,8 @@
 //! A rule's alert fires until the rule resolves it. A posted one fires until it is posted with an end in the past, or until the
 //! dispatcher finds that it has expired.
 
+use std::fmt;
+
 use foldhash::{HashMap, HashSet};
 use prost::Message;
 use sextant_alert::{
@@ -11,7 +13,7 @@ use sextant_alert::{
     owner,
 };
 use sextant_kv::{Incarnation, KvError, Priority, Table, Transaction};
-use sextant_model::{ErrorClass, ScopedTenant, TenantId};
+use sextant_model::{ErrorClass, Labels, ScopedTenant, TenantId};
 use sextant_proto::WriteError;
 use sextant_shares::{Place, Queue, Shares};
 use sextant_teams::{Right, shares};
@@ -72,6 +74,27 @@ pub enum Origin {
     Api,
 }
 
+/// The lowest limit on a tenant's alerts. It displays as the reason for rejecting one.
+#[derive(Clone, Copy)]
+enum Limit {
+    Stated(usize),
+    Memory(usize),
+}
+
+impl fmt::Display for Limit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stated(max) => {
+                write!(
+                    f,
+                    "limit max_alerts ({max}) exceeded by a new alert; raise it with limits key max_alerts"
+                )
+            }
+            Self::Memory(max) => write!(f, "the ruler has memory for only {max} alerts; raise memory_limit"),
+        }
+    }
+}
+
 /// What one commit may add.
 #[derive(Clone, Copy)]
 enum Room<'a> {
@@ -110,17 +133,15 @@ impl Manager {
             }
             fits
         });
-        let limits = self.limits.of(tenant);
-        let max = if limits.max_alerts == 0 { usize::MAX } else { limits.max_alerts };
-        let too_many =
-            format!("limit max_alerts ({max}) exceeded by a new alert; raise it with limits key max_alerts");
+        let limit = self.limit(tenant, origin);
+        let too_many = limit.to_string();
         let priority = if origin == Origin::Rule && alerts.len() <= FEW_ALERTS {
             Priority::High
         } else {
             Priority::Normal
         };
         let sent = alerts.len();
-        let max = self.keep_fair_shares(tenant, origin, &mut alerts, max);
+        let max = self.keep_fair_shares(tenant, origin, &mut alerts, limit);
         rejections.is_over_limit |= alerts.len() < sent;
         (alerts.len()..sent).for_each(|_| rejections.add(&too_many));
         let mut rest = alerts.as_slice();
@@ -165,14 +186,22 @@ impl Manager {
         }
     }
 
-    /// Removes the new alerts that exceed both `max` and the share of their place. Returns the limit for the rest.
+    /// A rule has found memory for its alerts already.
+    fn limit(&self, tenant: &TenantId, origin: Origin) -> Limit {
+        let stated = Some(self.limits.of(tenant).max_alerts).filter(|max| *max > 0).unwrap_or(usize::MAX);
+        let fitting = self.state(&self.tenant(tenant)).fitting_alerts();
+        if origin == Origin::Api && fitting < stated { Limit::Memory(fitting) } else { Limit::Stated(stated) }
+    }
+
+    /// Removes the new alerts that exceed both the limit and the share of their place. Returns the limit for the rest.
     fn keep_fair_shares(
         &self,
         tenant: &TenantId,
         origin: Origin,
         alerts: &mut Vec<Incoming>,
-        max: usize,
+        limit: Limit,
     ) -> usize {
+        let (Limit::Stated(max) | Limit::Memory(max)) = limit;
         let (tenant, now) = (self.tenant(tenant), self.clock.now());
         let state = self.state(&tenant);
         let is_new = |Incoming(id, record): &Incoming| {
@@ -186,13 +215,20 @@ impl Manager {
         let placed = alerts.drain(..).map(|alert| (Place::of_labels(&alert.1.labels), alert));
         *alerts = Queue::from_iter(placed).collect();
         let mut added = HashSet::default();
+        let mut names: HashSet<_> = state.alerts.values().map(|alert| name_hash(&alert.labels)).collect();
         alerts.retain(|alert @ Incoming(id, record)| {
             if !is_new(alert) || added.contains(id) {
                 return true;
             }
             let place = record.place();
-            let fits = shares.counted() < max || shares.is_owed(place, max);
+            let name = name_hash(&Labels::from_canonical(record.labels.clone()).unwrap_or_default());
+            // Nobody has chosen the limit of memory, so it must not silence another rule of the sender.
+            let is_first = matches!(limit, Limit::Memory(_))
+                && !names.contains(&name)
+                && shares.counted() < max + max / 2;
+            let fits = shares.counted() < max || is_first || shares.is_owed(place, max);
             if fits {
+                names.insert(name);
                 shares.add(place);
                 added.insert(*id);
             }
@@ -200,6 +236,10 @@ impl Manager {
         });
         max.max(shares.counted())
     }
+}
+
+fn name_hash(labels: &Labels) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(labels.get("alertname").unwrap_or_default().as_bytes())
 }
 
 impl AlertRecord {

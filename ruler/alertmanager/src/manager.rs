@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use sextant_alert::{AlertContext, Annotations, Clock, NoContext, owner, remove_findings};
+use sextant_alert::{AlertContext, AlertMemory, Annotations, Clock, NoContext, owner, remove_findings};
 use sextant_alert_receivers::Courier;
 use sextant_incidents::merged;
 use sextant_kv::{KvError, Leases, Machine, Store};
@@ -47,6 +47,7 @@ pub struct Manager {
     pub tenancy: Tenancy,
     pub started_at: i64,
     pub counters: Arc<Counters>,
+    pub alert_memory: AlertMemory,
     context: Arc<dyn AlertContext>,
     /// For tenants without an upload.
     default_setup: RwLock<Arc<Setup>>,
@@ -101,6 +102,7 @@ impl Manager {
             tenancy,
             started_at: clock.now(),
             counters: Arc::default(),
+            alert_memory: AlertMemory::of_process(),
             context,
             default_setup: RwLock::new(Arc::new(Setup::silent())),
             followed: Mutex::default(),
@@ -119,6 +121,7 @@ impl Manager {
             transport: self.transport.clone(),
             external_url: self.external_url.clone(),
             counters: self.counters.clone(),
+            alert_memory: self.alert_memory.clone(),
             context: Arc::new(NoContext),
             default_setup: RwLock::new(self.default_setup.read().clone()),
             followed: Mutex::default(),
@@ -264,7 +267,7 @@ impl Manager {
     }
 
     fn new_tenant(&self, id: TenantId) -> Arc<Tenant> {
-        let state = Mutex::new(State::new(self.default_setup.read().clone()));
+        let state = Mutex::new(State::new(self.default_setup.read().clone(), self.alert_memory.charge()));
         Arc::new(Tenant {
             id,
             changed: Notify::new(),

@@ -8,6 +8,7 @@ use std::{cell::RefCell, sync::Arc};
 
 use bytes::Bytes;
 use foldhash::{HashMap, HashSet};
+use sextant_alert::AlertCharge;
 use sextant_model::Labels;
 use sextant_teams::Teams;
 use uuid::Uuid;
@@ -21,6 +22,9 @@ use crate::{
     records::{AlertRecord, Key, TeamConfig, Upload, decode},
     setup::Setup,
 };
+
+/// What a posted alert costs the process, with its copies in the store, the history and a notification. A rule pays for its own.
+const POSTED_BYTES: usize = 6 << 10;
 
 /// Writes and deletions in the store, oldest first.
 #[derive(Default)]
@@ -59,10 +63,13 @@ pub struct State {
     upload: Option<(Bytes, Arc<Setup>)>,
     pub teams: TeamSetups,
     sources: Sources,
+    /// How many of `alerts` were posted.
+    posted: usize,
+    charge: AlertCharge,
 }
 
 impl State {
-    pub fn new(setup: Arc<Setup>) -> Self {
+    pub fn new(setup: Arc<Setup>, charge: AlertCharge) -> Self {
         Self {
             alerts: HashMap::default(),
             silences: SilenceIndex::default(),
@@ -72,6 +79,8 @@ impl State {
             upload: None,
             teams: TeamSetups::default(),
             sources: Sources::default(),
+            posted: 0,
+            charge,
         }
     }
 
@@ -102,6 +111,7 @@ impl State {
                 Key::Log(_) => {}
             }
         }
+        self.charge.set(self.posted * POSTED_BYTES);
         let main = self.upload.as_ref().map_or(default, |(_, setup)| setup.clone());
         let setup = self.teams.merge_into(main, load_team);
         if !Arc::ptr_eq(&setup, &self.setup) || !self.sources.is_for(&teams) {
@@ -124,6 +134,11 @@ impl State {
     /// The most silences with which [`Self::is_silenced`] must still compare the alert.
     pub fn comparisons(&self, alert: &StoredAlert, now: i64) -> usize {
         self.silences.comparisons(&alert.labels, &alert.silences.borrow(), now)
+    }
+
+    /// The number of alerts up to which memory has room for posted ones.
+    pub fn fitting_alerts(&self) -> usize {
+        self.alerts.len() - self.posted + self.charge.alerts_max(POSTED_BYTES, 0)
     }
 
     /// Its alerts and silences.
@@ -157,6 +172,8 @@ impl State {
     fn set_alert(&mut self, id: u64, record: Option<AlertRecord>) {
         let new =
             record.and_then(|record| Some((Labels::from_canonical(record.labels.clone()).ok()?, record)));
+        self.posted -= usize::from(self.alerts.get(&id).is_some_and(|old| old.record.is_posted));
+        self.posted += usize::from(new.as_ref().is_some_and(|(_, record)| record.is_posted));
         if let Some(expiry) = new.as_ref().and_then(|(_, record)| record.expires_at()) {
             self.next_expiry = Some(self.next_expiry.map_or(expiry, |next| next.min(expiry)));
         }

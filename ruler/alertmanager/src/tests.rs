@@ -16,7 +16,7 @@ use axum::{body::Body, http::Request};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use sextant_alert::{Alert, AlertContext, AlertSink, Annotations, Clock, Notification, rfc3339};
+use sextant_alert::{Alert, AlertContext, AlertMemory, AlertSink, Annotations, Clock, Notification, rfc3339};
 use sextant_alert_receivers::{AddressPolicy, Courier, DeliveryError, Memo, Trust};
 use sextant_alert_routing::Config;
 use sextant_alert_templates::Templates;
@@ -92,6 +92,7 @@ struct World {
     ahead_ms: i64,
     directory: sextant_teams::Directory,
     limits: LimitsHandle,
+    alert_memory: AlertMemory,
     /// What has arrived, and in which second.
     received: Arc<Mutex<Vec<(i64, Notification)>>>,
     /// Decides, given the second, whether a request is accepted.
@@ -109,6 +110,7 @@ impl World {
             ahead_ms: 0,
             directory: Default::default(),
             limits: LimitsHandle::new(Limits::new(TenantLimits::default())),
+            alert_memory: AlertMemory::default(),
             received: Arc::default(),
             script: Arc::new(Mutex::new(Box::new(|_, _| Ok(())))),
             asked: Arc::default(),
@@ -145,7 +147,7 @@ impl World {
             directory: self.directory.clone(),
             ..TeamLoader::default()
         };
-        let manager = Manager::new(
+        let mut manager = Manager::new(
             dependencies,
             self.limits.clone(),
             clock,
@@ -153,6 +155,7 @@ impl World {
             Arc::new(self.clone()),
             Tenancy::Required,
         );
+        manager.alert_memory = self.alert_memory.clone();
         let mut ruler = Ruler { manager: Arc::new(manager), link, stop: stop.clone(), tasks: JoinSet::new() };
         if !config.is_empty() {
             ruler.configure(config);

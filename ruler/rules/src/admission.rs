@@ -3,15 +3,77 @@
 
 use sextant_alert::Annotations;
 use sextant_model::Labels;
+use sextant_proto::InstantSample;
 use sextant_shares::{Place, Queue, Shares};
 
 use crate::{
-    Rule,
+    Environment, Rule, RuleAlert,
     alerts::{Alerts, Results},
 };
 
 /// The size of the labels and annotations of all alerts of a rule.
 pub(crate) const BYTES_MAX: usize = 64 << 20;
+/// Lets a large alert page even if memory is short.
+const BYTES_MIN: usize = 1 << 20;
+/// What an alert costs the process, from its series to its notification. One with 300 bytes of text was measured at about 12 KiB.
+const ALERT_BYTES: usize = 8 << 10;
+/// The evaluator, the store, the history, the Alertmanager and the messages between them each copy an alert's text.
+const TEXT_COPIES: usize = 12;
+
+/// What a rule may have after one evaluation.
+#[derive(Clone, Copy)]
+pub(crate) struct Room {
+    alerts_max: usize,
+    bytes_max: usize,
+}
+
+impl Room {
+    /// Reserves memory for the results at once, so that rules which run together do not count on the same bytes.
+    pub fn claim(
+        alerts: &mut Alerts,
+        rule: &Rule,
+        samples: &[InstantSample],
+        environment: &Environment,
+    ) -> Self {
+        let labels_bytes = samples.first().map_or(0, |sample| sample.labels.as_bytes().len());
+        let alert_bytes = cost(labels_bytes + rule.annotations.values().map(String::len).sum::<usize>());
+        let held = cost_of(alerts.by_labels.values());
+        let resolved = cost_of(alerts.by_labels.values().filter(|alert| alert.resolved_at.is_some()));
+        let charge = alerts.charge.get_or_insert_with(|| environment.alert_memory.charge());
+        let fitting = charge.alerts_max(alert_bytes, resolved);
+        let alerts_max = fitting.min(environment.max_alerts_per_rule);
+        charge.set(held.max(resolved + samples.len().min(alerts_max) * alert_bytes));
+        // Templates may expand to more than their source, and fair shares may double the alerts.
+        let bytes_max = (fitting * alert_bytes / TEXT_COPIES * 2).clamp(BYTES_MIN, BYTES_MAX);
+        Self { alerts_max, bytes_max }
+    }
+
+    /// Replaces the estimate of [`Self::claim`] by what the alerts take.
+    pub fn settle(alerts: &Alerts) {
+        if let Some(charge) = &alerts.charge {
+            charge.set(cost_of(alerts.by_labels.values()));
+        }
+    }
+
+    /// Names the limit that has left a rule with only `admitted` alerts.
+    pub fn describe(self, admitted: usize, environment: &Environment) -> String {
+        if admitted >= environment.max_alerts_per_rule {
+            format!("max_alerts_per_rule of {}", environment.max_alerts_per_rule)
+        } else if admitted >= self.alerts_max || self.bytes_max < BYTES_MAX {
+            "of the ruler's memory for alerts; raise memory_limit".to_owned()
+        } else {
+            format!("of {} MiB of labels and annotations", BYTES_MAX >> 20)
+        }
+    }
+}
+
+fn cost(text_bytes: usize) -> usize {
+    ALERT_BYTES + TEXT_COPIES * text_bytes
+}
+
+fn cost_of<'a>(alerts: impl Iterator<Item = &'a RuleAlert>) -> usize {
+    alerts.map(|alert| cost(size(&alert.labels, &alert.annotations))).sum()
+}
 
 /// Collects the results of one evaluation.
 pub(crate) struct Admission<'a> {
@@ -34,9 +96,9 @@ fn place(labels: &Labels) -> Place {
 }
 
 impl<'a> Admission<'a> {
-    pub fn new(alerts: &'a Alerts, alerts_max: usize) -> Self {
+    pub fn new(alerts: &'a Alerts, Room { alerts_max, bytes_max }: Room) -> Self {
         let active = alerts.by_labels.values().filter(|alert| alert.resolved_at.is_none());
-        let free_bytes = BYTES_MAX.saturating_sub(active.map(|a| size(&a.labels, &a.annotations)).sum());
+        let free_bytes = bytes_max.saturating_sub(active.map(|a| size(&a.labels, &a.annotations)).sum());
         Self {
             alerts,
             alerts_max,

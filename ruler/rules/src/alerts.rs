@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use foldhash::HashMap;
-use sextant_alert::{Annotations, history, scope::contains};
+use sextant_alert::{AlertCharge, Annotations, history, scope::contains};
 use sextant_model::{Labels, Scope};
 
 use crate::{Rule, RuleId, placement::identity};
@@ -104,6 +104,8 @@ pub(crate) struct Alerts {
     pub rule: RuleId,
     pub by_labels: HashMap<Labels, RuleAlert>,
     pub kept: Option<Kept>,
+    /// `None` until the rule's query has succeeded.
+    pub charge: Option<AlertCharge>,
 }
 
 /// Alerts that began to fire at these times go on until a later one.

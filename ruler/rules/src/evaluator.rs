@@ -3,7 +3,7 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use foldhash::HashMap;
-use sextant_alert::scope::contains;
+use sextant_alert::{AlertMemory, scope::contains};
 use sextant_model::{HistogramSample, Labels, NO_START, Sample, ScopedTenant, stale_nan};
 use sextant_proto::{
     InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, SeriesWrite, WriteRequest,
@@ -36,6 +36,8 @@ pub struct Environment {
     pub default_query_offset: i64,
     /// A rule with more pending and firing alerts keeps those that fit, and reports an error.
     pub max_alerts_per_rule: usize,
+    /// Lowers that limit while it is short.
+    pub alert_memory: AlertMemory,
 }
 
 impl Environment {

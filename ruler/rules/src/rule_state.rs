@@ -11,7 +11,7 @@ use sextant_proto::{InstantSample, QueryFailure};
 
 use crate::{
     AlertState, Change, Environment, Inputs, Origin, Rule, RuleAlert, RuleGroup, RuleId, RuleKind,
-    admission::{Admission, BYTES_MAX},
+    admission::{Admission, Room},
     alerts::Alerts,
     origin::Query,
     placement::Placement,
@@ -117,7 +117,7 @@ impl RuleState {
             obstacle: None,
             evaluated_at: None,
             duration: Duration::ZERO,
-            alerts: Alerts { rule: id, by_labels: HashMap::new(), kept: None },
+            alerts: Alerts { rule: id, by_labels: HashMap::new(), kept: None, charge: None },
             series: Default::default(),
             parsed,
             query,
@@ -209,6 +209,7 @@ impl RuleState {
         let started = Instant::now();
         (self.health, self.obstacle) = (Health::Ok, None);
         let output = self.run(rule, environment, (time, query_time), changes).await;
+        Room::settle(&self.alerts);
         (self.evaluated_at, self.duration) = (Some(time), started.elapsed());
         output.map_err(|error| self.health = Health::Failed(error)).ok()
     }
@@ -232,6 +233,7 @@ impl RuleState {
             }
             return self.record(group, rule, samples);
         }
+        let room = Room::claim(&mut self.alerts, rule, &samples, environment);
         let has_fixed_cluster = self.parsed.templates.has_fixed_cluster() && !self.query.is_literal;
         let mut naming = Naming {
             query: &self.query,
@@ -246,7 +248,7 @@ impl RuleState {
                 self.series.extend(alert_series(alert, &self.query.origin).map(|(labels, _)| labels));
             }
         }
-        let mut admission = Admission::new(&self.alerts, environment.max_alerts_per_rule);
+        let mut admission = Admission::new(&self.alerts, room);
         self.parsed
             .templates
             .expand((group, rule), (&samples, &mut naming), environment, time, &mut admission)
@@ -264,10 +266,7 @@ impl RuleState {
             return Err(format!("exceeded limit of {} with {count} alerts", group.limit));
         }
         if missing > 0 {
-            let limit = match environment.max_alerts_per_rule {
-                max if count - missing >= max => format!("max_alerts_per_rule of {max}"),
-                _ => format!("of {} MiB of labels and annotations", BYTES_MAX >> 20),
-            };
+            let limit = room.describe(count - missing, environment);
             self.health = Health::Failed(format!(
                 "{missing} alerts are missing: {count} alerts exceed the limit {limit}"
             ));

@@ -83,13 +83,13 @@ impl Budget {
     /// The capacity of a pool. Memory outside the pools is for flush encoding, WAL buffers, connections and the
     /// allocator. Every role has a merge pool, because every role serves the admin API, which can compact.
     fn capacity(&self, usage: MemoryUse) -> usize {
-        let [ingest, head, cache, merge, query] = match self.role {
-            Role::All => [25, 20, 5, 10, 20],
-            Role::Distributor => [55, 0, 0, 10, 5],
-            Role::Ingester => [15, 40, 0, 10, 15],
-            Role::Querier => [0, 0, 20, 10, 45],
-            Role::Ruler => [10, 0, 10, 5, 35],
-            Role::Compactor => [5, 0, 5, 60, 5],
+        let [ingest, head, cache, merge, query, alerts] = match self.role {
+            Role::All => [25, 20, 5, 10, 20, 10],
+            Role::Distributor => [55, 0, 0, 10, 5, 0],
+            Role::Ingester => [15, 40, 0, 10, 15, 0],
+            Role::Querier => [0, 0, 20, 10, 45, 0],
+            Role::Ruler => [10, 0, 10, 5, 35, 25],
+            Role::Compactor => [5, 0, 5, 60, 5, 0],
         };
         let (bytes, percent) = match usage {
             // A share of the whole limit, so that the largest accepted write does not depend on how the limit is
@@ -99,6 +99,7 @@ impl Budget {
             MemoryUse::Cache => (self.heap, cache),
             MemoryUse::Merge => (self.heap, merge),
             MemoryUse::Query => (self.heap, query),
+            MemoryUse::Alerts => (self.heap, alerts),
         };
         bytes.saturating_mul(percent) / 100
     }
@@ -116,7 +117,7 @@ pub fn collect_metrics(metrics: &mut Metrics) {
     let capacities = MemoryUse::ALL.iter().map(|&usage| (usage.name(), pool(usage).capacity() as u64));
     m.add_by("pool_capacity_bytes", "Size of a memory pool.", "pool", capacities);
     // Heads and caches count their own memory.
-    let reserving = [MemoryUse::Ingest, MemoryUse::Merge, MemoryUse::Query];
+    let reserving = [MemoryUse::Ingest, MemoryUse::Merge, MemoryUse::Query, MemoryUse::Alerts];
     let reserved = reserving.map(|usage| (usage.name(), pool(usage).used() as u64));
     m.add_by("pool_reserved_bytes", "Bytes reserved from a memory pool.", "pool", reserved);
 }

@@ -253,3 +253,19 @@ async fn storms_in_one_request_share_exactly_the_limit() {
         assert_eq!(['0', '1'].map(|name| namespaces.matches(name).count()), [2, 2]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_posted_storm_stays_within_memory_and_hides_no_other_alert() {
+    let mut world = World::new();
+    // Half of it has room for 256 alerts.
+    world.alert_memory = AlertMemory::with_capacity(3 << 20);
+    let ruler = world.single("");
+    let storm = Value::from_iter((0..400).map(|n| posted(&format!("A/{n}"), json!({}))));
+    for _ in 0..2 {
+        assert_eq!(ruler.call("POST v2/alerts", &storm).await.0, 429);
+        assert_eq!(ruler.get("v2/alerts").await.as_array().unwrap().len(), 256);
+    }
+    for other in ["B/1", "A/1 namespace=z"] {
+        assert_eq!(ruler.call("POST v2/alerts", &json!([posted(other, json!({}))])).await.0, 200, "{other}");
+    }
+}

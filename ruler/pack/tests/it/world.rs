@@ -93,6 +93,7 @@ impl World {
                 interval: *interval,
                 default_query_offset: 0,
                 max_alerts_per_rule: usize::MAX,
+                alert_memory: Default::default(),
             };
             group.evaluate(&environment, *time).await;
             for (rule, state) in group.rules() {

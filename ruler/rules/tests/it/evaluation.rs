@@ -150,6 +150,29 @@ async fn storms_that_begin_together_share_exactly_the_limit() {
 }
 
 #[tokio::test]
+async fn storms_share_the_memory_for_alerts_and_every_rule_still_fires() {
+    let storm = Vec::from_iter((0..1000).map(|i| format!(r#"m{{namespace="a", i="{i}"}} 1 1"#)));
+    let inputs = Vec::from_iter(storm.iter().map(String::as_str).chain([r#"m{namespace="z"} 0 1"#]));
+    let rules =
+        "{name: g, rules: [{alert: A, expr: m > 0}, {alert: B, expr: m > 0}, {alert: C, expr: m > 0}]}";
+    let mut run = Simulation::new(group(rules), 60, &inputs);
+    let memory = sextant_alert::AlertMemory::with_capacity(6 << 20);
+    let is_free = || memory.charge().alerts_max(1, 0) == 3 << 20;
+    run.environment.max_alerts_per_rule = usize::MAX;
+    run.environment.alert_memory = memory.clone();
+    run.at(0).await;
+    let counts = Vec::from_iter(run.evaluator.rules().map(|(_, state)| state.alerts().count()));
+    assert!(matches!(counts[..], [300..400, 150..200, 100]), "{counts:?}");
+    assert!(run.errors().iter().all(|error| error.ends_with("raise memory_limit")), "{:?}", run.errors());
+    let later = run.at(60).await;
+    assert_eq!(later.iter().filter(|change| change.contains(r#"namespace="z""#)).count(), 3, "{later:?}");
+    assert!(later.iter().all(|change| change.starts_with("Firing")), "{later:?}");
+    assert!(!is_free());
+    drop(run);
+    assert!(is_free());
+}
+
+#[tokio::test]
 async fn large_alerts_fire_until_their_texts_reach_the_limit() {
     let inputs: Vec<_> = (0..70).map(|i| format!(r#"m{{i="{i}"}} 1 1"#)).collect();
     let mut rules = group("{name: g, rules: [{alert: A, expr: m}]}");

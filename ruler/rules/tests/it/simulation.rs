@@ -113,6 +113,7 @@ impl Simulation {
             interval: seconds * 1000,
             default_query_offset: 0,
             max_alerts_per_rule: 100,
+            alert_memory: Default::default(),
         };
         Self { backend, environment, evaluator: GroupEvaluator::new(group) }
     }

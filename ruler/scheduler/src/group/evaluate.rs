@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use prost::Message;
 use serde_json::json;
-use sextant_alert::owner;
+use sextant_alert::{AlertMemory, owner};
 use sextant_limits::TenantLimits;
 use sextant_model::ScopedTenant;
 use sextant_rules::{AlertState, CLUSTER_LABEL, Environment, GroupEvaluator, Origin, RuleGroup, RuleKind};
@@ -351,6 +351,7 @@ impl Held<'_> {
             max_alerts_per_rule: Some(limits.max_alerts_per_rule)
                 .filter(|max| *max > 0)
                 .unwrap_or(usize::MAX),
+            alert_memory: AlertMemory::of_process(),
         }
     }
 

@@ -105,6 +105,7 @@ impl World {
             interval,
             default_query_offset: 0,
             max_alerts_per_rule: usize::MAX,
+            alert_memory: Default::default(),
         };
         let (mut evaluator, mut history) = (GroupEvaluator::new(group), Vec::new());
         for time in (START..now).step_by(interval as usize) {

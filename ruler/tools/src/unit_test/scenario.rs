@@ -115,6 +115,7 @@ impl Scenario<'_> {
             interval,
             default_query_offset: 0,
             max_alerts_per_rule: usize::MAX,
+            alert_memory: Default::default(),
         })
     }
 
