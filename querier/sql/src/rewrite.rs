@@ -1,5 +1,6 @@
 //! Rewrites syntax that DataFusion lacks or reads differently into forms that it plans.
 
+mod decimals;
 mod json_rows;
 mod lengths;
 pub(crate) mod order_keys;
@@ -192,6 +193,7 @@ impl VisitorMut for Rewriter<'_> {
         self.note(result)?;
         self.note(as_in_postgres(expr))?;
         self.note(lengths::rewrite(expr))?;
+        self.note(decimals::rewrite(expr))?;
         let result = self.arrays.quantified(expr);
         self.note(result)?;
         let result = quantifiers::rewrite(expr, &mut self.conditions, &mut self.arrays);

@@ -17,6 +17,13 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ("SELECT date '2026-01-01' + interval '1 day'", "2026-01-02T00:00:00"),
     ("SELECT 'abc' SIMILAR TO 'b', regexp_replace('a', 'a', '$0$$')", "false,$0$$"),
     ("SELECT 'abcd'::varchar(3), CAST(1234 AS char(2)), 'äöü'::char", "abc,12,ä"),
+    (
+        "SELECT 1.005::numeric(4,2), CAST(-1.005 AS decimal(4,2)), (1005e-3)::numeric(4,2), '1.005'::numeric(4,2)",
+        "1.01,-1.01,1.01,1.01",
+    ),
+    ("SELECT 12345678901234567.891::numeric(30,3)", "12345678901234567.891"),
+    ("SELECT (ARRAY[1.005, 2]::numeric(4,2)[])[1]", "1.01"),
+    ("SELECT round(1.005, 2), round('1.005', 2), trunc(0.29, 2), round(2.004, 2)", "1.01,1.01,0.29,2.0"),
     ("SELECT (ARRAY['abcd']::varchar(3)[])[1]", "abc"),
     ("SELECT -m AS m FROM t ORDER BY m + 0", "-1;-2;-3"),
     ("SELECT rank() OVER (ORDER BY n) / 2 FROM busy", "0"),
