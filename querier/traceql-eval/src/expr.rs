@@ -171,6 +171,9 @@ impl Expr {
         {
             inputs.need_tree();
         }
+        if *field == Field::Intrinsic(Intrinsic::ChildCount) {
+            inputs.need_all_spans();
+        }
         let item = |list: List, field, inputs: &mut Inputs| Self::Item(list, list.slot(inputs), field);
         let intrinsic = match field {
             Field::Intrinsic(intrinsic) => *intrinsic,

@@ -18,6 +18,7 @@ pub(crate) type Slot = usize;
 pub struct Inputs {
     columns: Vec<Column>,
     needs_tree: bool,
+    needs_all_spans: bool,
 }
 
 impl Inputs {
@@ -44,6 +45,15 @@ impl Inputs {
 
     pub fn needs_tree(&self) -> bool {
         self.needs_tree
+    }
+
+    /// Notes that an operator may match because a span is absent, so that a span which is not read gives a wrong match.
+    pub(crate) fn need_all_spans(&mut self) {
+        self.needs_all_spans = true;
+    }
+
+    pub fn needs_all_spans(&self) -> bool {
+        self.needs_all_spans
     }
 }
 

@@ -54,6 +54,15 @@ impl TracePipeline {
     /// `inputs` must have begun as [`Inputs::of_traces`].
     pub fn compile(pipeline: &Pipeline, inputs: &mut Inputs) -> Self {
         let step = |stage: &Stage| {
+            // Further spans cannot undo a least count, but any other aggregate.
+            if let Stage::Aggregate(filter) = stage
+                && !matches!(
+                    (&filter.aggregate, filter.op),
+                    (Aggregate::Count, ComparisonOp::Greater | ComparisonOp::GreaterOrEqual)
+                )
+            {
+                inputs.need_all_spans();
+            }
             Some(match stage {
                 Stage::Spanset(expr) => Step::Select(Operator::compile(expr, inputs)),
                 Stage::Aggregate(filter) => Step::Aggregate {
@@ -163,6 +172,9 @@ impl Operator {
             SpansetExpr::Structural { relation, mode, lhs, rhs } => {
                 let operands = both(lhs, rhs);
                 inputs.need_tree();
+                if *mode == StructuralMode::Negated {
+                    inputs.need_all_spans();
+                }
                 Self::Structural(*relation, *mode, operands)
             }
             SpansetExpr::Filter(condition) => Self::Filter(Condition::compile(condition, inputs)),

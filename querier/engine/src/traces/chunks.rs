@@ -126,8 +126,12 @@ impl Chunks {
             // Each lookup of many ids reads whole indexes, so several chunks share one.
             if self.seeks_distant && ids.len() > self.chunk_traces {
                 let stored = self.stored_ids(&ids);
-                let rootless = self.session.rootless(&self.range, &stored).boxed().await?;
-                self.distant = self.session.distant(&self.range, &rootless, &stored).boxed().await?;
+                let early = if self.inputs.needs_all_spans() {
+                    stored.clone()
+                } else {
+                    self.session.rootless(&self.range, &stored).boxed().await?
+                };
+                self.distant = self.session.distant(&self.range, &early, &stored).boxed().await?;
                 self.seeks_distant = false;
             }
             let all = (ids.len() > self.chunk_traces).then(|| self.lookup(&ids, &self.inputs).boxed());
@@ -216,8 +220,10 @@ impl Chunks {
         if !self.seeks_distant {
             return Ok(near);
         }
-        let (rootless, stored) = (self.stored_ids(&near.0.rootless()), self.stored_ids(ids));
-        let distant = self.session.distant(&self.range, &rootless, &stored).boxed().await?;
+        let stored = self.stored_ids(ids);
+        let early =
+            if self.inputs.needs_all_spans() { stored.clone() } else { self.stored_ids(&near.0.rootless()) };
+        let distant = self.session.distant(&self.range, &early, &stored).boxed().await?;
         if distant.is_empty() {
             return Ok(near);
         }

@@ -3,6 +3,8 @@
 //!
 //! They are looked up by id, so id indexes rule out most blocks. Only a trace without its root can have begun before the window, and
 //! nothing follows a window that reaches the present. So a search for recent traces looks up only those whose root has not arrived.
+//!
+//! A wrong clock can still put a span long before its root. Queries that would then match wrongly look up the past of all their traces.
 
 use arrow_array::{cast::AsArray, types::Int64Type};
 use futures::{FutureExt, TryStreamExt, future::try_join};
@@ -34,17 +36,17 @@ pub(super) fn extended(range: &TimeRange, extents: &Extents, ids: &[TraceId]) ->
 }
 
 impl Session {
-    /// The distant spans of traces: the earlier ones of `rootless`, and the later ones of `all`.
+    /// The distant spans of traces: the earlier ones of `early`, and the later ones of `all`.
     pub(super) async fn distant(
         &self,
         range: &TimeRange,
-        rootless: &[TraceId],
+        early: &[TraceId],
         all: &[TraceId],
     ) -> Result<Extents, QueryError> {
         let (from, to) = self.window(range).into_inner();
-        let rootless = if from > 0 { rootless } else { &[] };
+        let early = if from > 0 { early } else { &[] };
         let all = if to < now_ns() { all } else { &[] };
-        let earlier = self.extents_within(rootless, i64::MIN..=from.saturating_sub(1)).boxed();
+        let earlier = self.extents_within(early, i64::MIN..=from.saturating_sub(1)).boxed();
         let later = self.extents_within(all, to.saturating_add(1)..=i64::MAX).boxed();
         let (mut extents, later) = try_join(earlier, later).await?;
         for (id, (start, end)) in later {

@@ -125,6 +125,43 @@ async fn a_trace_is_judged_whole_at_the_time_of_any_of_its_parts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_distant_child_prevents_a_match_by_absence() {
+    let (time, stack) = (now_s() * SECOND - 10 * HOUR, Stack::start(1).await);
+    let span = |trace, id: u64, start: i64| Span {
+        trace,
+        id,
+        parent: id - 1,
+        status: if id == 2 { 2 } else { 0 },
+        start,
+        end: start + 1,
+        ..Span::default()
+    };
+    // The failed child starts hours before or after its root, and every third trace has none. They fill several chunks.
+    let mut spans = Vec::from_iter((1..=3300).map(|trace| span(trace, 1, time + trace as i64)));
+    for (first, start) in [(1, time - 5 * HOUR), (2, time + 5 * HOUR)] {
+        spans.extend((first..=3300).step_by(3).map(|trace| span(trace, 2, start)));
+    }
+    write(&stack, &spans).await;
+    let range = time - SECOND..=time + SECOND;
+    for place in ["head", "block"] {
+        for query in [
+            "{ status = error } !< { status != error }",
+            "{ status = error } !<< { status != error }",
+            "{ status != error && span:childCount = 0 }",
+            "{} | count() < 2",
+        ] {
+            let found = search(&stack.querier, query, range.clone(), 3, 1).await.unwrap();
+            let found = Vec::from_iter(found.iter().map(|trace| u128::from_be_bytes(trace.id)));
+            assert_eq!(found, [3300, 3297, 3294], "{place}: {query}");
+            let query = format!("{query} | count_over_time()");
+            let series = metrics(&stack.querier, &query, range.clone(), None, 0).await.unwrap();
+            assert_eq!(series[0].samples[0].1, 1100.0, "{place}: {query}");
+        }
+        stack.ingester.flush_now().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn many_long_traces_are_whole_in_several_chunks() {
     let (now, stack) = (now_s() * SECOND, Stack::start(1).await);
     let span = |trace, id: u64, start: i64| Span {
