@@ -33,8 +33,6 @@ const WARN_EVERY_MS: u64 = 60_000;
 const DIVIDED_SPANS_MIN: u64 = 5_000;
 /// A commit includes the unwritten past, so new spans are counted only this often until that is written.
 const WRITING_PAST_MS: u64 = 5_000;
-/// Spans that wait behind a backlog stay current for this long. Older failures are not worth a page.
-const BACKLOG_WAIT_MS_MAX: i64 = 10 * 60_000;
 
 /// What the rounds of all tenants share.
 #[derive(Clone)]
@@ -176,7 +174,7 @@ impl Tenant {
         // A series that a lost checkpoint began must be zero before its stored samples.
         time.start_ms = current.lost_ms.map_or(time.start_ms, |lost_ms| time.start_ms.min(lost_ms + 1));
         // Late spans do not page, so those that arrive on time must not become late behind a backlog.
-        let began_ms = self.backlog_since_ms.unwrap_or(now_ms).clamp(now_ms - BACKLOG_WAIT_MS_MAX, now_ms);
+        let began_ms = self.backlog_since_ms.unwrap_or(now_ms).min(now_ms);
         // The spans that a lost checkpoint had in its running totals must be there again.
         let read_ms = current.lost_ms.map_or(began_ms, |lost_ms| lost_ms.min(began_ms));
         let late_before_ms = late_before_ms(read_ms, context.limits.late_data_allowance_ms(id));

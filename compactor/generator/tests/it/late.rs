@@ -158,8 +158,8 @@ async fn a_backlog_beyond_one_round_keeps_its_labels_and_is_written_in_slices() 
 }
 
 #[tokio::test]
-async fn spans_that_wait_behind_a_backlog_stay_current_for_a_while() {
-    for (wait_ms, present) in [(5 * MINUTE_MS, 1.0), (30 * MINUTE_MS, 0.0)] {
+async fn spans_that_wait_behind_a_backlog_stay_current() {
+    for wait_ms in [5 * MINUTE_MS, 30 * MINUTE_MS] {
         let world = world(1, "late_data_allowance: 15s");
         let mut generator = world.generator().with_past_totals(200);
         for trace in 1..=300_i64 {
@@ -170,7 +170,7 @@ async fn spans_that_wait_behind_a_backlog_stay_current_for_a_while() {
         world.send(&[failed(span("cart", Server, 301, 1, 0), START_MS, START_MS)]);
         while generator.catch_up(START_MS + wait_ms).await {}
         let counts = [false, true].map(|late| increases(&world, CALLS, late).values().sum::<f64>());
-        assert_eq!(counts, [present, 301.0 - present], "after {wait_ms} ms");
+        assert_eq!(counts, [1.0, 300.0], "after {wait_ms} ms");
     }
 }
 
