@@ -1,6 +1,9 @@
 //! The memory of one execution of a plan, and what its guards have found.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+};
 
 use datafusion::error::DataFusionError;
 use parking_lot::Mutex;
@@ -39,8 +42,8 @@ pub(crate) struct Budget {
     /// Why an operator was last denied memory, unless for the statement's own limit. Operators spill only on
     /// `ResourcesExhausted`, which has room for nothing but text.
     pub denial: Mutex<Option<QueryError>>,
-    /// Why the result of a table function is incomplete.
-    pub warning: std::sync::OnceLock<&'static str>,
+    /// Why the results of table functions are incomplete.
+    pub warnings: Mutex<BTreeSet<&'static str>>,
 }
 
 impl Budget {
@@ -60,7 +63,7 @@ impl Budget {
             hashed_rows: AtomicUsize::new(0),
             has_distinct_sets: AtomicBool::new(false),
             denial: Mutex::new(None),
-            warning: Default::default(),
+            warnings: Mutex::default(),
         }
     }
 
@@ -113,7 +116,8 @@ impl Budget {
     /// Notes why the result is incomplete. Returns `false` if it is too late, since warnings are sent before the first row.
     #[must_use]
     pub fn warn(&self, warning: &'static str) -> bool {
-        *self.warning.get_or_init(|| warning) == warning && self.can_restart.load(Relaxed)
+        self.warnings.lock().insert(warning);
+        self.can_restart.load(Relaxed)
     }
 
     /// Raises the charge for the plan to that of `nodes`.
@@ -138,5 +142,19 @@ impl Budget {
         Err(QueryError::Limit(format!(
             "{what} needs {bytes} bytes at once, more than its share ({max}) of the query's memory; use smaller values, or raise max_query_memory_bytes and --memory-limit"
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_statement_keeps_each_of_its_warnings_once() {
+        let budget = Budget::new(QueryMemory::default(), CancelFlag::default(), 0);
+        assert!(["a", "b", "a"].into_iter().all(|warning| budget.warn(warning)));
+        assert_eq!(*budget.warnings.lock(), BTreeSet::from(["a", "b"]));
+        budget.forbid_restart();
+        assert!(!budget.warn("c"));
     }
 }

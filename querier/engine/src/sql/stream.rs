@@ -295,24 +295,22 @@ impl<H> Run<H> {
                     }
                     budget.forbid_restart();
                     if header.is_some() {
-                        self.add_warning(&budget);
+                        self.add_warnings(&budget);
                     }
                     self.release(header.take(), false, &mut held).await?;
                 }
             }
         }
         if header.is_some() {
-            self.add_warning(&budget);
+            self.add_warnings(&budget);
         }
         drop((batches, budget));
         self.release(header, true, &mut held).await
     }
 
     /// Scans may find a reason for a warning until the response begins.
-    fn add_warning(&self, budget: &Budget) {
-        if let Some(&warning) = budget.warning.get() {
-            *self.warnings.lock() = vec![warning.to_owned()];
-        }
+    fn add_warnings(&self, budget: &Budget) {
+        *self.warnings.lock() = budget.warnings.lock().iter().map(|&warning| warning.to_owned()).collect();
     }
 
     async fn release(&self, header: Option<H>, is_complete: bool, held: &mut Vec<Rows>) -> Result<()> {

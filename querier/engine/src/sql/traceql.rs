@@ -160,7 +160,7 @@ impl TraceqlTable {
         if let Some(budget) = state.config().get_extension::<Budget>()
             && let Some(warning) = Box::pin(self.warning()).await?
         {
-            budget.warning.get_or_init(|| warning);
+            budget.warnings.lock().insert(warning);
         }
         let projection = projection.unwrap_or(&self.projection).clone();
         let schema = Arc::new(self.schema.project(&projection)?);
