@@ -14,7 +14,7 @@ use sextant_querier_engine::{PromAnswer, QueryError, QueryStats};
 use sextant_shard::ExemplarSeries;
 
 use self::stream::ResultWriter;
-pub use self::stream::streamed;
+pub use self::stream::{streamed, yielding_body};
 use super::{
     caching::cache_stats,
     json::{push_float, push_labels, push_quoted_float, push_string, push_strings, push_time},

@@ -24,7 +24,10 @@ use sextant_security::{
 };
 
 use self::encode::Encoder;
-use super::{Tenants, answers::ApiError};
+use super::{
+    Tenants,
+    answers::{ApiError, yielding_body},
+};
 use crate::{dialect, partial};
 
 /// The route.
@@ -230,6 +233,6 @@ impl Writer {
                 Err(error) => (Ok(writer.encoder.failure(&error.to_string())), Some(Err(error))),
             })
         });
-        Body::from_stream(stream::iter([Ok(first)]).chain(rest).fuse())
+        yielding_body(stream::iter([Ok(first)]).chain(rest))
     }
 }

@@ -1,8 +1,8 @@
 //! Streams JSON responses. Each chunk is written after the previous one has been sent.
 
-use axum::{body::Body, http::StatusCode, response::Response};
+use axum::{BoxError, body::Body, http::StatusCode, response::Response};
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use sextant_promql_eval::{Cell, QueryResult};
 
 use super::{
@@ -30,12 +30,26 @@ pub fn streamed(mut write: impl FnMut(&mut String) -> bool + Send + 'static) -> 
             Some((bytes, more.then_some(write)))
         });
         let all = futures::stream::once(std::future::ready(first)).chain(rest);
-        // The compression layer polls the body again after its end.
-        Body::from_stream(all.map(Ok::<_, std::convert::Infallible>).fuse())
+        yielding_body(all.map(Ok::<_, std::convert::Infallible>))
     } else {
         Body::from(first)
     };
     json_response(StatusCode::OK, body)
+}
+
+/// A body that lets other tasks run between its chunks. These are encoded and compressed on the server's threads, and one poll of a
+/// connection would otherwise do that for as many as its socket takes.
+pub fn yielding_body<T, E>(chunks: impl Stream<Item = Result<T, E>> + Send + 'static) -> Body
+where
+    T: Into<Bytes> + Send + 'static,
+    E: Into<BoxError> + Send + 'static,
+{
+    let chunks = chunks.then(|chunk| async move {
+        tokio::task::yield_now().await;
+        chunk
+    });
+    // The compression layer polls the body again after its end.
+    Body::from_stream(chunks.fuse())
 }
 
 fn piece(mut text: String, write: &mut impl FnMut(&mut String) -> bool) -> (Bytes, bool) {
@@ -259,6 +273,19 @@ mod tests {
     use sextant_model::{Labels, SeriesBuf, SeriesSet};
 
     use super::*;
+
+    #[tokio::test]
+    async fn other_tasks_run_between_the_chunks_of_a_response() {
+        let response = streamed(|out| {
+            out.push_str(&" ".repeat(PIECE));
+            true
+        });
+        let mut chunks = response.into_body().into_data_stream();
+        for _ in 0..3 {
+            chunks.next().await.unwrap().unwrap();
+            assert!(futures::FutureExt::now_or_never(chunks.next()).is_none());
+        }
+    }
 
     async fn text(mut response: Response) -> (usize, String) {
         let mut stream = std::mem::take(response.body_mut()).into_data_stream();
