@@ -8,6 +8,7 @@ use std::{cell::RefCell, sync::Arc};
 
 use bytes::Bytes;
 use foldhash::{HashMap, HashSet};
+use prost::Message;
 use sextant_alert::AlertCharge;
 use sextant_model::Labels;
 use sextant_teams::Teams;
@@ -23,8 +24,10 @@ use crate::{
     setup::Setup,
 };
 
-/// What a posted alert costs the process, with its copies in the store, the history and a notification. A rule pays for its own.
+/// The least that a posted alert costs the process. A rule pays for its own alerts.
 const POSTED_BYTES: usize = 6 << 10;
+/// The store, the history and a notification copy a posted alert's record.
+const POSTED_COPIES: usize = 6;
 
 /// Writes and deletions in the store, oldest first.
 #[derive(Default)]
@@ -63,8 +66,9 @@ pub struct State {
     upload: Option<(Bytes, Arc<Setup>)>,
     pub teams: TeamSetups,
     sources: Sources,
-    /// How many of `alerts` were posted.
+    /// How many of `alerts` were posted, and what they cost.
     posted: usize,
+    posted_bytes: usize,
     charge: AlertCharge,
 }
 
@@ -80,6 +84,7 @@ impl State {
             teams: TeamSetups::default(),
             sources: Sources::default(),
             posted: 0,
+            posted_bytes: 0,
             charge,
         }
     }
@@ -111,7 +116,7 @@ impl State {
                 Key::Log(_) => {}
             }
         }
-        self.charge.set(self.posted * POSTED_BYTES);
+        self.charge.set(self.posted_bytes);
         let main = self.upload.as_ref().map_or(default, |(_, setup)| setup.clone());
         let setup = self.teams.merge_into(main, load_team);
         if !Arc::ptr_eq(&setup, &self.setup) || !self.sources.is_for(&teams) {
@@ -138,7 +143,8 @@ impl State {
 
     /// The number of alerts up to which memory has room for posted ones.
     pub fn fitting_alerts(&self) -> usize {
-        self.alerts.len() - self.posted + self.charge.alerts_max(POSTED_BYTES, 0)
+        let alert_bytes = self.posted_bytes.checked_div(self.posted).unwrap_or(POSTED_BYTES);
+        self.alerts.len() - self.posted + self.charge.alerts_max(alert_bytes, 0)
     }
 
     /// Its alerts and silences.
@@ -172,8 +178,14 @@ impl State {
     fn set_alert(&mut self, id: u64, record: Option<AlertRecord>) {
         let new =
             record.and_then(|record| Some((Labels::from_canonical(record.labels.clone()).ok()?, record)));
-        self.posted -= usize::from(self.alerts.get(&id).is_some_and(|old| old.record.is_posted));
-        self.posted += usize::from(new.as_ref().is_some_and(|(_, record)| record.is_posted));
+        if let Some(bytes) = self.alerts.get(&id).and_then(|old| posted_cost(&old.record)) {
+            self.posted -= 1;
+            self.posted_bytes -= bytes;
+        }
+        if let Some(bytes) = new.as_ref().and_then(|(_, record)| posted_cost(record)) {
+            self.posted += 1;
+            self.posted_bytes += bytes;
+        }
         if let Some(expiry) = new.as_ref().and_then(|(_, record)| record.expires_at()) {
             self.next_expiry = Some(self.next_expiry.map_or(expiry, |next| next.min(expiry)));
         }
@@ -197,4 +209,8 @@ impl State {
             news.push(id);
         }
     }
+}
+
+fn posted_cost(record: &AlertRecord) -> Option<usize> {
+    record.is_posted.then(|| POSTED_BYTES.max(POSTED_COPIES * record.encoded_len()))
 }
