@@ -1,6 +1,6 @@
 //! Extracts a request's tenants. `TenantId` validates each id, so one that is a path is rejected.
 
-use http::{HeaderMap, Request};
+use http::{HeaderMap, Method, Request};
 use sextant_model::{Tenancy, TenantId};
 
 use crate::{
@@ -21,7 +21,8 @@ pub(crate) fn apply_thanos_tenant<B>(request: &mut Request<B>) -> Result<(), Aut
     let values = request.headers().get_all(THANOS_HEADER).iter();
     let named =
         Vec::from_iter(values.filter(|value| !value.is_empty() && **value != THANOS_DEFAULT).cloned());
-    if named.is_empty() || access(request.method(), request.uri().path()) != Access::Tenants(Right::Write) {
+    let is_write = || access(request.method(), request.uri().path()) == Access::Tenants(Right::Write);
+    if named.is_empty() || request.method() == Method::DELETE || !is_write() {
         return Ok(());
     }
     for tenant in named {
