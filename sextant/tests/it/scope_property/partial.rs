@@ -179,7 +179,8 @@ async fn check_postgres(sextant: &Sextant) {
 
 #[test]
 fn shards_without_a_leader_are_left_out_on_request() {
-    let mut cluster = Cluster::new(3, &["--querier.lookback-delta=1h"]);
+    // Usage series would reach the heads after the flush.
+    let mut cluster = Cluster::new(3, &["--querier.lookback-delta=1h", "--ingester.usage-interval=0"]);
     cluster.start_all_but(&["distributor-1", "compactor"]);
     let start = sextant_model::clock::now_s() - 60;
     let mut reads = reads_of_rows(start);
