@@ -52,7 +52,7 @@ impl Site {
         let responses = Vec::from_iter(responses.iter().map(|(head, body)| {
             format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len())
         }));
-        let mut responses = responses.into_iter().cycle();
+        let responses = Arc::new(Mutex::new(responses.into_iter().cycle()));
         let requests = site.requests.clone();
         let serve = move |socket| {
             let mut stream =
@@ -63,9 +63,16 @@ impl Site {
             let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
             stream.read_exact(&mut vec![0; length.unwrap_or(0)]).ok()?;
             requests.lock().unwrap().push_str(head.first()?);
-            stream.get_mut().write_all(responses.next()?.as_bytes()).ok()
+            let response = responses.lock().unwrap().next()?;
+            stream.get_mut().write_all(response.as_bytes()).ok()
         };
-        std::thread::spawn(move || listener.incoming().flatten().filter_map(serve).count());
+        // A client may keep an unused connection in its pool, which must not hold up the others.
+        std::thread::spawn(move || {
+            for socket in listener.incoming().flatten() {
+                let serve = serve.clone();
+                std::thread::spawn(move || serve(socket));
+            }
+        });
         site
     }
 
