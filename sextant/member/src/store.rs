@@ -24,10 +24,14 @@ pub fn open(config: &Config, role: Role, metrics: Arc<StoreMetrics>) -> Result<A
     Ok(Arc::new(Manifests::with_probe(store, METRICS, ManifestOptions::default())))
 }
 
+pub(crate) fn writes_blocks(role: Role) -> bool {
+    role == Role::Ingester || role.compacts()
+}
+
 /// Verifies the store if the role writes blocks. This writes a probe.
 #[compile_once]
 pub async fn verify(process: &mut Process, role: Role, manifests: &Arc<Manifests>) -> Result<()> {
-    if role == Role::Ingester || role.compacts() {
+    if writes_blocks(role) {
         verify_at_startup(manifests).await?;
         process.add_service(verify_when_reachable(manifests.clone(), process.shutdown()));
     }

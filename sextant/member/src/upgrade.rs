@@ -26,6 +26,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     cluster::{self, ClusterTls},
     role::Role,
+    store,
 };
 
 const CONFIRM_RULES: &str = "upgrade.confirm_rules";
@@ -108,7 +109,7 @@ pub enum Outcome {
     Undecided,
 }
 
-/// Fails if the upgrade must stop. It writes nothing, and does not join the cluster.
+/// Fails if the upgrade must stop. It stores nothing, and does not join the cluster.
 #[compile_once]
 pub async fn check(
     config: &Config,
@@ -138,8 +139,16 @@ pub async fn check(
         }
         _ => {
             tracing::warn!("waiting for the object store, which tells whether this start is an upgrade");
+            let read_or_probe = || async {
+                let past = read().await;
+                // Only the probe tells an outage from wrong credentials or a missing bucket, which must end the start.
+                if past.is_err() && store::writes_blocks(role) {
+                    manifests.verify_store().await?;
+                }
+                past
+            };
             tokio::select! {
-                past = retrying("cannot read the object store", read) => past?,
+                past = retrying("cannot read the object store", read_or_probe) => past?,
                 upgraded = cluster_is_upgraded(config, role, tls) => return upgraded.map(|()| Outcome::Undecided),
             }
         }
