@@ -71,6 +71,7 @@ impl Incident {
             Self::Burst => rates(500),
             Self::Flood => rates(40),
             Self::CountLimit => "max_active_series: 200, max_streams: 20".to_owned(),
+            Self::BadRow => "max_label_value_length: 2048".to_owned(),
             Self::LargeRow => "max_row_size: 64KiB".to_owned(),
             _ => String::new(),
         }
