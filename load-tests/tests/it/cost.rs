@@ -2,16 +2,18 @@
 
 use std::process::Command;
 
-use crate::{LOAD_TESTS, beside};
+use crate::beside;
 
 #[sextant_testkit::needs(program = "setpriv", program = "python3", program = "ss")]
 #[test]
 fn a_cluster_answers_as_one_process_does_and_everything_is_counted() {
     beside("xtask");
-    beside("sextant");
+    let tools = beside("sextant").with_file_name("");
     let dir = tempfile::tempdir().unwrap();
-    let output = Command::new(LOAD_TESTS)
-        .args(["cluster", "--series=1000", "--scrapes=20", "--repeat=1", "--replication=1", "--queriers=2"])
+    let output = Command::new(sextant_testkit::repository().join("load-tests/bench"))
+        .args(["servers", "cluster", "--tools"])
+        .arg(tools)
+        .args(["--series=1000", "--scrapes=20", "--repeat=1", "--replication=1", "--queriers=2"])
         .args(["--rounds=1", "--dir"])
         .arg(dir.path().join("data"))
         .output()
