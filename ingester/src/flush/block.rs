@@ -2,10 +2,11 @@
 
 use std::{panic::resume_unwind, sync::atomic::Ordering, thread};
 
+use sextant_proto::FormatVersion;
 use sextant_storage::{
     BlockFiles, Coverage, Flush, LogRange, Manifest, StorageError, TombstoneId, upload_block,
 };
-use sextant_storage_logs::{LogBlockOptions, write_log_block};
+use sextant_storage_logs::{LogBlockOptions, LogFormat, write_log_block};
 use sextant_storage_metrics::{BlockOptions, write_block};
 use sextant_storage_table::{write_span_block, write_table_block};
 use sextant_tables::{Signal, origin, spans};
@@ -144,10 +145,12 @@ impl Flusher {
         let _permit = self.writers.acquire().await.ok();
         let rows = partition.head.clone();
         let is_large = partition.memory() >= OWN_THREAD_BYTES_MIN;
+        let format = if self.format() < FormatVersion::V5 { LogFormat::V3 } else { LogFormat::V4 };
         let write = move || match rows.signal {
             Signal::Metrics => write_block(&TenantFlush::new(rows.clone()), BlockOptions::default()),
             Signal::Logs => {
-                write_log_block(&LogLines::new(&LogFlush::new(&rows)), &LogBlockOptions::default())
+                let options = LogBlockOptions { format, ..LogBlockOptions::default() };
+                write_log_block(&LogLines::new(&LogFlush::new(&rows)), &options)
             }
             Signal::Table(table) => {
                 let batches = rows.table.read().batches();

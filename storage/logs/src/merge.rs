@@ -29,6 +29,7 @@ use sextant_storage::{BlockFiles, BlockId, PlaceRange, Result, StorageError};
 
 use self::{output::Output, sweep::Sweep};
 use super::{
+    format::LogFormat,
     read::LogBlockReader,
     write::{GROUP_BYTES, LogBlockOptions},
 };
@@ -102,7 +103,7 @@ impl Input {
     fn new(block: &LogBlockReader, cutoff_ns: Option<i64>) -> Self {
         Self {
             unexpired: cutoff_ns.map_or_else(|| block.clone(), |cutoff| block.without_expired(|_| cutoff)),
-            needs_rewrite: !block.opened.is_current || block.has_deletions(),
+            needs_rewrite: block.opened.format == LogFormat::V2 || block.has_deletions(),
         }
     }
 }
@@ -200,8 +201,8 @@ impl<'a> LogMerge<'a> {
         destination: Option<(&Arc<dyn ObjectStore>, &TenantId)>,
     ) -> Result<Option<BlockFiles>> {
         while let Some(places) = self.sweep.steps.front().map(|step| step.output.clone()) {
-            let options =
-                LogBlockOptions { id: self.next_id(), level: self.level, ..LogBlockOptions::default() };
+            let (id, format) = (self.next_id(), self.format());
+            let options = LogBlockOptions { id, level: self.level, format, ..LogBlockOptions::default() };
             let mut output = Output::new(self, &places, &options)?;
             let mut is_full = false;
             while !is_full && let Some(mut step) = self.sweep.steps.pop_front_if(|step| step.output == places)
@@ -222,6 +223,11 @@ impl<'a> LogMerge<'a> {
             return Ok(Some(files));
         }
         Ok(None)
+    }
+
+    /// The newest format of the inputs, which proves that the whole cluster reads it.
+    fn format(&self) -> LogFormat {
+        self.blocks.iter().map(|block| block.opened.format).fold(LogFormat::V3, Ord::max)
     }
 
     /// The ids of outputs ascend, even within a millisecond.

@@ -28,6 +28,7 @@ pub(super) use self::{
     text::{SoughtValue, TextFinder},
 };
 use super::{
+    format::LogFormat,
     pages::PageSet,
     read::LogBlockReader,
     render::Template,
@@ -432,8 +433,9 @@ impl Needle {
         lookup: &mut Lookup<'_>,
     ) -> Option<PageSet> {
         let middle = address_middles(&self.text.as_bytes()[share.clone()]).next();
-        let mut pages =
-            middle.filter(|_| block.opened.is_current).map(|middle| lookup.pages_of(of_word(middle)));
+        let mut pages = middle
+            .filter(|_| block.opened.format > LogFormat::V2)
+            .map(|middle| lookup.pages_of(of_word(middle)));
         let (mut at, mut words) = (share.start, Vec::new());
         for word in self.text.as_bytes()[share].split(|b| !is_word_byte(*b)) {
             words.extend((!word.is_empty()).then_some(at..at + word.len()));

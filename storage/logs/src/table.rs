@@ -22,12 +22,8 @@ use parquet::{
 };
 use sextant_storage::{Result, StorageError, Uploaded};
 
-use super::encode::ColumnEncoder;
+use super::{encode::ColumnEncoder, format::FORMAT_KEY, write::LogBlockOptions};
 
-/// Version of the layout, in every table's key-value metadata.
-pub(crate) const FORMAT_VERSION: &str = "3";
-/// The key of [`FORMAT_VERSION`].
-pub(crate) const FORMAT_KEY: &str = "sextant.logs.format";
 /// Present if no two rows of the block are equal. Older merges kept equal rows in different row groups.
 pub(crate) const DISTINCT_KEY: &str = "sextant.logs.distinct";
 /// Present in the line table if the index also has every word of mixed case in lowercase.
@@ -53,13 +49,13 @@ pub(crate) fn write_error(e: ParquetError) -> StorageError {
 }
 
 /// Writer properties for the small tables, and the metadata in every footer.
-pub(crate) fn properties(zstd_level: i32) -> Result<WriterPropertiesPtr> {
+pub(crate) fn properties(options: &LogBlockOptions) -> Result<WriterPropertiesPtr> {
     let properties = WriterProperties::builder()
         .set_created_by("sextant".to_owned())
         .set_writer_version(WriterVersion::PARQUET_2_0)
-        .set_compression(Compression::ZSTD(ZstdLevel::try_new(zstd_level).map_err(write_error)?))
+        .set_compression(Compression::ZSTD(ZstdLevel::try_new(options.zstd_level).map_err(write_error)?))
         .set_key_value_metadata(Some(vec![
-            KeyValue::new(FORMAT_KEY.to_owned(), FORMAT_VERSION.to_owned()),
+            KeyValue::new(FORMAT_KEY.to_owned(), options.format.text()),
             KeyValue::new(DISTINCT_KEY.to_owned(), "true".to_owned()),
         ]))
         .set_statistics_enabled(EnabledStatistics::None);

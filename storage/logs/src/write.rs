@@ -19,6 +19,7 @@ use super::{
     describe::{StreamRows, lines_sql, write_streams, write_templates},
     duplicates::row_hash,
     encode::{ColumnEncoder, Values},
+    format::LogFormat,
     minutes::MinuteCounter,
     opening::Opening,
     pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
@@ -74,11 +75,13 @@ pub struct LogBlockOptions {
     pub level: u8,
     /// zstd level for all columns. Higher levels are much slower and save little (see the results in `load-tests/`).
     pub zstd_level: i32,
+    /// The newest format that every process of the cluster reads.
+    pub format: LogFormat,
 }
 
 impl Default for LogBlockOptions {
     fn default() -> Self {
-        Self { id: BlockId::generate(), level: 0, zstd_level: 1 }
+        Self { id: BlockId::generate(), level: 0, zstd_level: 1, format: LogFormat::V4 }
     }
 }
 
@@ -394,8 +397,7 @@ impl Writer {
 
     /// Begins the line table. The caller adds the row groups.
     pub fn assembly(&self, options: &LogBlockOptions) -> Result<Assembly> {
-        let mut lines =
-            Assembly::new(self.used_columns().1, &self.groups, table::properties(options.zstd_level)?)?;
+        let mut lines = Assembly::new(self.used_columns().1, &self.groups, table::properties(options)?)?;
         if self.tokens.is_folded {
             lines.mark_folded();
         }
@@ -415,7 +417,7 @@ impl Writer {
         let (used, fields) = self.used_columns();
         let argument = |id: u16| used.iter().position(|&u| u == id).unwrap_or(0);
         let templates = self.splitter.templates.texts_from(0, &argument);
-        let properties = table::properties(options.zstd_level)?;
+        let properties = table::properties(options)?;
         let (tokens, hash_bits, words) = self.tokens.finish();
         let tokens = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
         let index = Bytes::from(sidecar::encode(&self.runs, &self.templates, &words, &self.minutes, &tokens));

@@ -14,19 +14,19 @@ use super::{
 use crate::{
     columns::Kind,
     describe::read_templates,
+    format::{FORMAT_KEY, LogFormat},
     opening::Opening,
     render::Template,
     search::TemplateIndex,
     sidecar::{self, HEADER_BYTES, Outline, RunTable},
-    table::{DISTINCT_KEY, FIXED, FOLDED_KEY, FORMAT_KEY, FORMAT_VERSION},
+    table::{DISTINCT_KEY, FIXED, FOLDED_KEY},
     template::Piece,
 };
 
 /// The checksums, page layout, streams, templates and sidecar outline of a log block.
 pub(crate) struct OpenedLines {
     pub sums: Checksums,
-    /// Whether the block uses the current format version.
-    pub is_current: bool,
+    pub format: LogFormat,
     /// Whether the block is known to have no duplicate rows.
     pub is_distinct: bool,
     /// Whether the block has [`FOLDED_KEY`].
@@ -84,10 +84,13 @@ impl OpenedLines {
         let mut pairs = lines.file_metadata().key_value_metadata().into_iter().flatten();
         let is_distinct = objects.meta().level == 0 || pairs.clone().any(|p| p.key == DISTINCT_KEY);
         let is_folded = pairs.clone().any(|p| p.key == FOLDED_KEY);
-        let is_current = pairs.any(|p| p.key == FORMAT_KEY && p.value.as_deref() == Some(FORMAT_VERSION));
+        let version = pairs.find(|p| p.key == FORMAT_KEY).and_then(|p| p.value.as_deref()).unwrap_or("none");
+        let format = LogFormat::parse(version).ok_or_else(|| {
+            objects.nonsense(names::LINES, format!("has format {version}, which this release cannot read"))
+        })?;
         let holds = |(kind, name): (&Kind, &String)| match kind.holds(name) {
             // In format version 2, words may contain tabs.
-            Holds::Word if !is_current => Holds::Quoted,
+            Holds::Word if format == LogFormat::V2 => Holds::Quoted,
             holds => holds,
         };
         let holds: Vec<Holds> = kinds.iter().zip(&columns).map(holds).collect();
@@ -109,7 +112,7 @@ impl OpenedLines {
             is_folded,
             memory,
             sums,
-            is_current,
+            format,
             layout,
             columns,
             kinds,

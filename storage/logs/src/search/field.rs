@@ -23,6 +23,7 @@ use self::mention::{Mention, Mentions};
 use super::{AnyText, LogSearch, Lookup, TemplateMatch, find_any};
 use crate::{
     columns::Kind,
+    format::LogFormat,
     pages::{GROUP_PAGES, PAGE_ROWS, PageSet},
     read::{self, LogBlockReader, TEMPLATE, Typed},
     render::Template,
@@ -254,7 +255,8 @@ impl FieldSearch {
             pages.unite(&mention.pages_of_texts(block, lookup));
         } else if in_texts {
             let mut with_all = PageSet::all(block.groups().len());
-            let middle = address_middles(self.value.as_bytes()).next().filter(|_| opened.is_current);
+            let middle =
+                address_middles(self.value.as_bytes()).next().filter(|_| opened.format > LogFormat::V2);
             for word in words(self.value.as_bytes()).chain(middle) {
                 with_all.intersect(&lookup.pages_of(of_word(word)));
             }
