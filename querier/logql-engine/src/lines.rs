@@ -255,7 +255,7 @@ impl LineScan {
                 Some(later) => self.reads[1].step(later),
             };
             step.run(unit.visit(&mut search)).await?;
-            self.kept.narrow(std::mem::take(&mut search.found.times));
+            search.settle();
             pauses.when_due().await;
         }
         let mut found = search.found;
@@ -373,6 +373,14 @@ impl Visitor for Search<'_> {
 
     fn range(&self) -> (i64, i64) {
         self.of.kept.range()
+    }
+
+    fn limit(&self) -> Option<(usize, Direction)> {
+        Some((self.of.kept.options.limit, self.of.kept.options.direction))
+    }
+
+    fn settle(&mut self) {
+        self.of.kept.narrow(std::mem::take(&mut self.found.times));
     }
 
     fn counts_times(&self) -> bool {

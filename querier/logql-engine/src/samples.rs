@@ -239,6 +239,14 @@ impl PartialVisitor for Adding<'_> {
         self.one_interval(rows, range).is_none()
     }
 
+    fn takes_matches(&self) -> bool {
+        self.shared.only_counts_matches()
+    }
+
+    fn matches(&mut self, labels: &Labels, counts: &[Run]) -> Result<(), LogError> {
+        self.add_runs(labels, counts)
+    }
+
     fn takes_lengths(&self) -> bool {
         self.leaf.needs_text && self.shared.only_counts()
     }
@@ -463,13 +471,14 @@ impl Adding<'_> {
         self.leaf.needs_text || self.pipeline.needs_metadata(&|name| labels.get(name).is_some())
     }
 
-    /// Returns the series of a stream's lines if it depends only on the stream, or `None` if the lines are dropped.
+    /// Returns the series of a stream's lines that pass the scan's filters, if it depends only on the stream, or `None` if the lines are dropped.
     fn series_of(&mut self, labels: &Labels, timestamp_ns: i64) -> Result<Option<SeriesSlot>, LogError> {
         if let Some(known) = self.alike.stream(labels, self.pipeline).series {
             return Ok(known);
         }
-        self.worker.begin_stream(labels);
-        let series = match self.worker.process(timestamp_ns, "", &[]) {
+        let worker = partial_worker(&mut self.worker, &mut self.rest, true);
+        worker.begin_stream(labels);
+        let series = match worker.process(timestamp_ns, "", &[]) {
             Some(line) => Some(self.sums.series(line.labels())?),
             None => None,
         };

@@ -398,6 +398,11 @@ impl Column {
         self.ends.clear();
     }
 
+    /// Whether it holds parts of lines that no metadata can refer to, so that only searches of lines need its words.
+    pub fn is_prose(&self) -> bool {
+        self.name == "rest" || Slot::of_column(&self.name).is_some()
+    }
+
     /// The Arrow field.
     pub fn field(&self) -> Field {
         Field::new(&self.name, self.kind.data_type(), true)

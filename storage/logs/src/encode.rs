@@ -25,12 +25,22 @@ use sextant_storage::{Result, StorageError, bits};
 use zstd::bulk::Compressor;
 
 use super::{
-    pages::PAGE_ROWS,
+    format::LogFormat,
+    pages::{HALVINGS_MAX, PAGE_ROWS},
     table::{Chunk, write_error},
+    write::LogBlockOptions,
 };
 
 /// Maximum distinct integers in a dictionary. Above this, byte stream split is smaller.
 const DICTIONARY_INTS_MAX: usize = 256;
+
+/// Pages of strings are halved until they have about this much. Smaller ones compress worse.
+const PAGE_BYTES: usize = 256 << 10;
+/// A column has *long text* if its distinct strings take this much, and this much each.
+const LONG_TEXT_BYTES: usize = 1 << 20;
+const LONG_STRING_BYTES: usize = 64;
+/// A dictionary is read whole, so long text has one only if that shrinks it this many times.
+const LONG_TEXT_REPEATS: usize = 4;
 
 /// The non-null values of a column.
 #[derive(Clone, Copy)]
@@ -53,13 +63,21 @@ pub(crate) struct ColumnEncoder {
     /// The first position of each distinct value.
     firsts: Vec<u32>,
     page: Vec<u8>,
+    format: LogFormat,
+    has_long_text: bool,
 }
 
 impl ColumnEncoder {
-    pub fn new(zstd_level: i32) -> Result<Self> {
+    pub fn new(&LogBlockOptions { zstd_level, format, .. }: &LogBlockOptions) -> Result<Self> {
         let compression = Compression::ZSTD(ZstdLevel::try_new(zstd_level).map_err(write_error)?);
         let zstd = Compressor::new(zstd_level).map_err(|e| StorageError::Invalid(format!("zstd: {e}")))?;
-        Ok(Self { compression, zstd, codes: Vec::new(), firsts: Vec::new(), page: Vec::new() })
+        let (codes, firsts, page) = Default::default();
+        Ok(Self { compression, zstd, codes, firsts, page, format, has_long_text: false })
+    }
+
+    /// Returns a zstd frame.
+    pub fn compress(&mut self, bytes: &[u8]) -> Result<Vec<u8>> {
+        self.zstd.compress(bytes).map_err(|e| StorageError::Invalid(format!("zstd: {e}")))
     }
 
     /// Encodes a non-nullable column. Considers a dictionary only if `may_repeat` is set.
@@ -90,9 +108,15 @@ impl ColumnEncoder {
         &self.firsts
     }
 
+    /// Whether the last call to [`Self::some`] stored long text without a dictionary, which only a word index can search cheaply.
+    pub fn has_long_text(&self) -> bool {
+        self.has_long_text
+    }
+
     /// Chooses the most compact encoding, assigning dictionary codes along the way.
     fn choose(&mut self, values: Values<'_>) -> Encoding {
         let count = values.len();
+        self.has_long_text = false;
         let repeats = match values {
             Values::Shorts(all) => self.number(all.iter().copied(), 64, DICTIONARY_INTS_MAX),
             Values::Numbers(all) => self.number(all.iter().copied(), 64, DICTIONARY_INTS_MAX),
@@ -100,9 +124,14 @@ impl ColumnEncoder {
                 self.number(all.iter().map(|id| u128::from_ne_bytes(*id)), count / 3, usize::MAX);
                 self.firsts.len() * 8 <= count * 7
             }
-            Values::Texts(..) => {
+            Values::Texts(all, _) => {
                 self.number((0..count).map(|i| values.bytes(i..i + 1)), count / 8, usize::MAX);
-                self.firsts.len() < 32 || self.firsts.len() * 4 <= count * 3
+                let distinct =
+                    self.firsts.iter().map(|&i| values.bytes(i as usize..i as usize + 1).len()).sum();
+                self.has_long_text = self.format >= LogFormat::V4
+                    && LONG_TEXT_BYTES.max(self.firsts.len() * LONG_STRING_BYTES) <= distinct
+                    && all.len() < distinct * LONG_TEXT_REPEATS;
+                !self.has_long_text && (self.firsts.len() < 32 || self.firsts.len() * 4 <= count * 3)
             }
         };
         if repeats { Encoding::RLE_DICTIONARY } else { values.encoding() }
@@ -155,8 +184,9 @@ impl ColumnEncoder {
             uncompressed += written.uncompressed_size;
             encodings.push(Encoding::PLAIN);
         }
-        for first in (0..total).step_by(PAGE_ROWS) {
-            let here = first..total.min(first + PAGE_ROWS);
+        let page_rows = self.page_rows(values, encoding, total);
+        for first in (0..total).step_by(page_rows) {
+            let here = first..total.min(first + page_rows);
             index.append_row_count(here.len() as i64);
             let written = writer.write_page(self.data_page(values, encoding, rows, here)?)?;
             index.append_offset_and_size(written.offset as i64, written.compressed_size as i32);
@@ -168,7 +198,7 @@ impl ColumnEncoder {
         let metadata = metadata
             .set_compression(self.compression)
             .set_encodings(encodings)
-            .set_page_encoding_stats(page_stats(encoding, total))
+            .set_page_encoding_stats(page_stats(encoding, total.div_ceil(page_rows)))
             .set_num_values(total as i64)
             .set_total_compressed_size(bytes.len() as i64)
             .set_total_uncompressed_size(uncompressed as i64);
@@ -181,6 +211,17 @@ impl ColumnEncoder {
             column_index: None,
         };
         Ok(Chunk { bytes: Some(bytes.into()), close: Box::new(close) })
+    }
+
+    fn page_rows(&self, values: Values<'_>, encoding: Encoding, total: usize) -> usize {
+        let bytes = match values {
+            Values::Texts(all, _) if self.format >= LogFormat::V4 && encoding != Encoding::RLE_DICTIONARY => {
+                all.len()
+            }
+            _ => 0,
+        };
+        let fitting = (total * PAGE_BYTES).checked_div(bytes).unwrap_or(PAGE_ROWS);
+        1 << fitting.clamp(PAGE_ROWS >> HALVINGS_MAX, PAGE_ROWS).ilog2()
     }
 
     fn dictionary_page(&mut self, values: Values<'_>) -> ParquetResult<CompressedPage> {
@@ -229,15 +270,11 @@ impl ColumnEncoder {
     }
 }
 
-/// Returns the footer's page encoding statistics for a column of `rows` rows with a single encoding.
-pub(super) fn page_stats(encoding: Encoding, rows: usize) -> Vec<PageEncodingStats> {
+/// Returns the footer's page encoding statistics for a column of `pages` data pages with a single encoding.
+pub(super) fn page_stats(encoding: Encoding, pages: usize) -> Vec<PageEncodingStats> {
     let dictionary =
         PageEncodingStats { page_type: PageType::DICTIONARY_PAGE, encoding: Encoding::PLAIN, count: 1 };
-    let data = PageEncodingStats {
-        page_type: PageType::DATA_PAGE_V2,
-        encoding,
-        count: rows.div_ceil(PAGE_ROWS) as i32,
-    };
+    let data = PageEncodingStats { page_type: PageType::DATA_PAGE_V2, encoding, count: pages as i32 };
     if encoding == Encoding::RLE_DICTIONARY { vec![dictionary, data] } else { vec![data] }
 }
 

@@ -37,6 +37,7 @@ mod template;
 mod tokens;
 mod value;
 mod values;
+mod words;
 mod write;
 
 pub use deleted::Deleted;

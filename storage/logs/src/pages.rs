@@ -10,6 +10,9 @@ pub(crate) const PAGE_ROWS: usize = 8 << 10;
 /// Page numbers per row group.
 pub(crate) const GROUP_PAGES: u32 = (GROUP_ROWS / PAGE_ROWS) as u32;
 
+/// A column of long strings has smaller pages, so that reading a row decompresses few others: each page is halved up to this many times.
+pub(crate) const HALVINGS_MAX: u8 = 8;
+
 /// A bitset of a table's pages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PageSet {
@@ -55,6 +58,13 @@ impl PageSet {
     /// Adds all pages of `other`.
     pub fn unite(&mut self, other: &Self) {
         self.groups.iter_mut().zip(&other.groups).for_each(|(a, b)| *a |= b);
+    }
+
+    /// Removes the pages of a row group.
+    pub fn remove_group(&mut self, group: usize) {
+        if let Some(group) = self.groups.get_mut(group) {
+            *group = 0;
+        }
     }
 
     /// Returns the pages of a row group as a bitmask, first page in the lowest bit.

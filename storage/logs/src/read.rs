@@ -4,6 +4,7 @@ mod ahead;
 mod column;
 mod layout;
 mod lines;
+mod matching;
 mod opened;
 mod page;
 mod rows;
@@ -23,7 +24,13 @@ pub use self::{
     lines::RunLines,
     rows::{LogRows, MetadataBuf},
 };
-use self::{column::Numbers, opened::OpenedLines, rows::FilteredTemplates, streams::Streams};
+use self::{
+    column::Numbers,
+    matching::{mark_line, spans_of},
+    opened::OpenedLines,
+    rows::FilteredTemplates,
+    streams::Streams,
+};
 pub(super) use self::{
     column::{Column, write_value},
     layout::{pack_footer, unpack_footer},
@@ -39,6 +46,7 @@ use super::{
     search::{LogSearch, Lookup, SoughtTexts, SoughtValue, TemplateMatch, find_any},
     sidecar::{GroupRuns, Run},
     table::FIXED,
+    words::CoveredRows,
 };
 
 /// Indexes of the fixed columns; see [`FIXED`].
@@ -62,6 +70,8 @@ pub struct LogBlockReader {
     pub(super) duplicates: Arc<[Duplicate]>,
     /// See [`Self::for_streams`].
     pub(super) lookup_bytes_max: u64,
+    /// The row groups whose word index a search consults. Empty for all.
+    pub(super) wanted_groups: Arc<[bool]>,
 }
 
 /// The parts of rows to read. Timestamps and streams are always available.
@@ -78,7 +88,10 @@ pub struct LogNeeds {
 /// The pages and templates that may contain lines matching a search.
 #[derive(Clone, Debug)]
 pub struct LogCandidates {
+    /// The candidates among the rows that no word index covers.
     pub(super) pages: PageSet,
+    /// By row group, the candidates among the others.
+    covered: Arc<[Option<CoveredRows>]>,
     pub(super) texts: Vec<SoughtTexts>,
     pub(super) filters: Vec<FilteredTemplates>,
     /// Templates whose lines may match.
@@ -87,6 +100,8 @@ pub struct LogCandidates {
     is_within: bool,
     /// Whether filters decide some rows by their values.
     is_filtered: bool,
+    /// Whether only their text decides some rows.
+    is_by_text: bool,
     /// See [`Self::tell_all`].
     tells_all: bool,
 }
@@ -107,20 +122,29 @@ impl LogCandidates {
             self.filters.iter().any(of)
         };
         let is_filtered = told_by(|told| matches!(told, ToldBy::Values(_)));
-        let tells_all = !any(TemplateMatch::Maybe) && !told_by(|told| *told == ToldBy::Text);
-        (self.is_within, self.is_filtered, self.tells_all) =
-            (any(TemplateMatch::Within), is_filtered, tells_all);
+        let is_by_text = any(TemplateMatch::Maybe) || told_by(|told| *told == ToldBy::Text);
+        (self.is_within, self.is_filtered) = (any(TemplateMatch::Within), is_filtered);
+        self.tells_all = !self.texts.iter().any(|texts| texts.is_undecided);
+        self.is_by_text = is_by_text && self.tells_all;
+    }
+
+    /// Whether only their text decides the lines of a template.
+    fn needs_text(&self, template: usize) -> bool {
+        self.texts.iter().any(|texts| texts.templates.get(template) == Some(&TemplateMatch::Maybe))
+            || self.filters.iter().any(|filter| filter.told_by.get(template) == Some(&ToldBy::Text))
     }
 
     /// Whether a row group may have a matching line in any stream.
     pub fn has_group(&self, group: usize) -> bool {
-        self.pages.of_group(group) != 0
+        self.pages.of_group(group) != 0 || self.covered(group).is_some_and(|rows| !rows.possible.is_empty())
     }
 
     /// Whether the given runs of a row group may have a matching line.
     pub fn has_any(&self, group: usize, runs: &[Run]) -> bool {
         let pages = self.pages.of_group(group);
-        runs.iter().any(|r| pages & pages_of(&(r.start..r.start + r.rows)) != 0)
+        let is_covered =
+            |r: &Run| self.covered(group).is_some_and(|it| it.possible.range(r.span()).next().is_some());
+        runs.iter().any(|r| pages & pages_of(&r.span()) != 0 || is_covered(r))
     }
 
     /// Whether a template's lines match all search strings. `None` if each line must be checked.
@@ -153,7 +177,15 @@ impl LogCandidates {
 
     /// Returns the number of candidate pages.
     pub fn pages(&self) -> usize {
-        self.pages.len()
+        let has_page = |rows: &CoveredRows, page: u32| {
+            rows.possible.range(page * PAGE_ROWS as u32..(page + 1) * PAGE_ROWS as u32).next().is_some()
+        };
+        let mut pages = self.pages.clone();
+        for (group, rows) in (0..).zip(self.covered.iter()) {
+            let own = (0..GROUP_PAGES).filter(|page| rows.as_ref().is_some_and(|rows| has_page(rows, *page)));
+            own.for_each(|page| pages.insert(group * GROUP_PAGES + page));
+        }
+        pages.len()
     }
 }
 
@@ -195,6 +227,7 @@ impl LogBlockReader {
             expiries: Vec::new(),
             duplicates,
             lookup_bytes_max: u64::MAX,
+            wanted_groups: Arc::default(),
         })
     }
 
@@ -239,21 +272,32 @@ impl LogBlockReader {
     #[compile_once]
     pub async fn candidates(&self, search: &LogSearch, stats: &ReadStats) -> Result<LogCandidates> {
         let groups = self.groups().len();
-        let templates = vec![true; self.opened.templates.len()];
-        let pages = PageSet::all(groups);
+        let mut templates = vec![true; self.opened.templates.len()];
+        let mut pages = PageSet::all(groups);
+        (0..groups).filter(|group| self.is_covered(*group)).for_each(|group| pages.remove_group(group));
+        if pages.len() == 0 {
+            templates.fill(false);
+        }
+        let find = |needles, lookup: &mut Lookup<'_>| match pages.len() {
+            0 => (pages.clone(), SoughtTexts::new(needles, templates.len())),
+            _ => find_any(needles, self, lookup),
+        };
+        let found = Lookup::run(self, stats, |lookup| {
+            Vec::from_iter(search.lists.iter().map(|needles| find(needles, lookup)))
+        });
+        let (found, covered) = futures::try_join!(found, self.covered_rows(search, stats))?;
         let mut all = LogCandidates {
             pages,
+            covered,
             texts: Vec::new(),
             filters: Vec::new(),
             templates,
             is_within: false,
             is_filtered: false,
+            is_by_text: false,
             tells_all: true,
         };
-        let found = Lookup::run(self, stats, |lookup| {
-            Vec::from_iter(search.lists.iter().map(|needles| find_any(needles, self, lookup)))
-        });
-        for (pages, text) in found.await? {
+        for (pages, text) in found {
             all.pages.intersect(&pages);
             let templates = all.templates.iter_mut().enumerate();
             templates.for_each(|(t, is_left)| *is_left &= text.of_template(t) != Some(false));
@@ -342,6 +386,28 @@ impl LogBlockReader {
         mark: &(dyn Fn(usize, &Template, &mut [bool]) -> bool + Sync),
         stats: &ReadStats,
     ) -> Result<Option<LogRows>> {
+        let Some(candidates) = candidates.filter(|_| self.has_word_index(group)) else {
+            return self
+                .read_by_templates(group, rows, candidates, has_templates, has_times, mark, stats)
+                .await;
+        };
+        let found = self.matching_rows(group, rows, candidates, stats).await?;
+        let spans = spans_of(found.iter());
+        let read = self.read_by_templates(group, &spans, None, has_templates, has_times, mark, stats).await?;
+        Ok(read.map(|read| read.only_matching(&spans)))
+    }
+
+    /// Like [`Self::read_marked`], but with candidates, no word index may cover any of the rows.
+    async fn read_by_templates(
+        &self,
+        group: usize,
+        rows: &[Range<u32>],
+        candidates: Option<&LogCandidates>,
+        has_templates: bool,
+        has_times: bool,
+        mark: &(dyn Fn(usize, &Template, &mut [bool]) -> bool + Sync),
+        stats: &ReadStats,
+    ) -> Result<Option<LogRows>> {
         let total = self.groups().get(group).map_or(0, |g| g.rows) as usize;
         let mut pages = rows.iter().map(pages_of).fold(0, |all, pages| all | pages);
         pages &= candidates.map_or(u8::MAX, |c| c.pages.of_group(group));
@@ -371,7 +437,7 @@ impl LogBlockReader {
                 let sought: Vec<&SoughtValue> = candidates.texts.iter().flat_map(|t| &t.values).collect();
                 let (leaves, times) = read.columns_within(candidates, &seen);
                 let (mut leaves, mut columns) =
-                    self.load_having(group, pages, leaves, &sought, stats).await?;
+                    self.load_having(group, pages, rows, leaves, &sought, stats).await?;
                 if times {
                     leaves.extend([TIME, DISTANCE]);
                     columns.extend(self.load(group, pages, &[TIME, DISTANCE], stats).await?);
@@ -391,9 +457,24 @@ impl LogBlockReader {
             if let Some(candidates) = candidates.filter(|c| count > 0 && c.is_filtered) {
                 let (mut leaves, times) = read.columns_filtered(candidates, &seen);
                 leaves.splice(0..0, [TIME, DISTANCE].into_iter().filter(|_| times));
-                let columns = self.load(group, pages, &leaves, stats).await?;
+                let columns = self.load_rows(group, pages, rows, &leaves, stats).await?;
                 read.take_columns(columns, &leaves, rows, pages, count);
                 read.keep_filtered(rows, candidates);
+                (seen, pages, count) = read.templates_of(rows, templates, wanted);
+            }
+            if let Some(candidates) = candidates.filter(|c| count > 0 && c.is_by_text) {
+                let is_open = Vec::from_iter((0..templates).map(|t| seen[t] && candidates.needs_text(t)));
+                let (mut used, mut times) = (used.clone(), false);
+                for (template, _) in
+                    self.opened.templates.iter().zip(&is_open).filter(|(_, is_open)| **is_open)
+                {
+                    times |= mark_line(template, &mut used);
+                }
+                let values = (0..used.len()).filter(|&c| used[c]).map(|c| FIXED.len() + c);
+                let leaves = Vec::from_iter([TIME, DISTANCE].into_iter().filter(|_| times).chain(values));
+                let columns = self.load_rows(group, pages, rows, &leaves, stats).await?;
+                read.take_columns(columns, &leaves, rows, pages, count);
+                read.keep_accepted(rows, candidates, &is_open);
                 (seen, pages, count) = read.templates_of(rows, templates, wanted);
             }
             if count == 0 {
@@ -414,7 +495,7 @@ impl LogBlockReader {
         };
         let values = (0..used.len()).filter(|&c| used[c]);
         let leaves: Vec<usize> = times.iter().copied().chain(values.map(|c| FIXED.len() + c)).collect();
-        let columns = self.load(group, pages, &leaves, stats).await?;
+        let columns = self.load_rows(group, pages, rows, &leaves, stats).await?;
         read.take_columns(columns, &leaves, rows, pages, count);
         if !cuts.is_empty() {
             read.cut(&cuts);

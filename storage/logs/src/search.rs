@@ -36,12 +36,16 @@ use super::{
     template::Piece,
     tokens::{IdClass, address_middles, is_word_byte, of_id, of_int, of_word, shape_of},
     value,
+    words::WordQuery,
 };
 
 /// If more words than this contain a search string, looking each one up is not worthwhile.
 const WORDS_MAX: usize = 64;
 /// If a string can cross boundaries in a template in more ways than this, the lines' text is checked instead.
 const WAYS_MAX: usize = 16;
+
+/// The letters that have a third case, which is not ASCII.
+pub(crate) const OTHER_SPELLINGS: [(char, &str); 2] = [('s', "\u{17f}"), ('k', "\u{212a}")];
 
 /// Whether a template's lines contain a search string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +85,15 @@ pub struct LogSearch {
 /// The compiled strings of one list.
 pub(crate) struct Needles {
     each: Vec<Needle>,
-    is_unwanted: bool,
+    pub is_unwanted: bool,
+}
+
+impl Needles {
+    pub fn queries(&self) -> impl Iterator<Item = &WordQuery> {
+        self.each
+            .iter()
+            .map(|needle| needle.query.get_or_init(|| WordQuery::new(&needle.text, needle.ignores_case)))
+    }
 }
 
 impl LogSearch {
@@ -94,6 +106,13 @@ impl LogSearch {
         };
         Self { lists: lists.map(needles).collect() }
     }
+
+    /// The lists with required ids come first, because they leave no rows for the others in most row groups.
+    pub(super) fn in_order_of_cost(&self) -> Vec<&Needles> {
+        let mut lists = Vec::from_iter(&self.lists);
+        lists.sort_by_key(|list| list.is_unwanted || !list.queries().all(WordQuery::has_keys));
+        lists
+    }
 }
 
 /// A compiled search string.
@@ -102,6 +121,7 @@ pub(crate) struct Needle {
     ignores_case: bool,
     finder: TextFinder,
     sought: SoughtInLines,
+    query: OnceLock<WordQuery>,
 }
 
 /// A list of search strings, evaluated against each template of a block.
@@ -113,6 +133,9 @@ pub(crate) struct SoughtTexts {
     pub values: Vec<SoughtValue>,
     /// The string that lines must contain, if the list is a single case-sensitive string.
     pub text: Option<String>,
+    /// Whether only the caller can check a line, because it may have one of [`OTHER_SPELLINGS`].
+    pub is_undecided: bool,
+    finders: Vec<TextFinder>,
     each: Vec<SoughtText>,
     /// By template, computed on demand.
     ways: OnceLock<Vec<OnceLock<Vec<Way>>>>,
@@ -151,6 +174,30 @@ impl SharedBy {
 }
 
 impl SoughtTexts {
+    /// A search that has found nothing yet.
+    pub fn new(needles: &Needles, templates: usize) -> Self {
+        let is_unwanted = needles.is_unwanted;
+        let text = match &needles.each[..] {
+            [one] if !one.ignores_case && !is_unwanted => Some(one.text.clone()),
+            _ => None,
+        };
+        Self {
+            is_unwanted,
+            templates: vec![TemplateMatch::Never; templates],
+            values: Vec::new(),
+            text,
+            is_undecided: false,
+            finders: needles.each.iter().map(|needle| needle.finder.clone()).collect(),
+            each: Vec::new(),
+            ways: OnceLock::new(),
+        }
+    }
+
+    /// Whether a line satisfies the list.
+    pub fn accepts(&self, line: &str) -> bool {
+        self.finders.iter().any(|finder| finder.find(line.as_bytes()).is_some()) != self.is_unwanted
+    }
+
     /// Whether a template's lines satisfy the list. `None` if that depends on their values or text.
     #[inline]
     pub fn of_template(&self, template: usize) -> Option<bool> {
@@ -204,33 +251,25 @@ struct ByTemplates {
     over_borders: Vec<(u32, Vec<Vec<Share>>)>,
 }
 
-/// Returns the pages that may satisfy a list of strings, and the result for each template.
+/// Returns the pages whose rows may satisfy a list of strings, unless a word index covers those, and the result for each template.
 pub(super) fn find_any(
     needles: &Needles,
     block: &LogBlockReader,
     lookup: &mut Lookup<'_>,
 ) -> (PageSet, SoughtTexts) {
-    let is_unwanted = needles.is_unwanted;
-    let text = match &needles.each[..] {
-        [one] if !one.ignores_case && !is_unwanted => Some(one.text.clone()),
-        _ => None,
-    };
-    let templates = vec![TemplateMatch::Never; block.opened.templates.len()];
-    let mut all = SoughtTexts {
-        is_unwanted,
-        templates,
-        values: Vec::new(),
-        text,
-        each: Vec::new(),
-        ways: OnceLock::new(),
-    };
+    let mut all = SoughtTexts::new(needles, block.opened.templates.len());
     let mut pages = PageSet::none(block.groups().len());
     for needle in &needles.each {
+        if needle.may_be_written_otherwise(block) {
+            (all.is_undecided, pages) = (true, PageSet::all(block.groups().len()));
+            all.templates.iter_mut().for_each(|any| *any = TemplateMatch::Maybe.max(*any));
+            continue;
+        }
         let (here, templates) = needle.find(block, &mut all.each, &mut all.values, lookup);
         pages.unite(&here);
         all.templates.iter_mut().zip(templates).for_each(|(any, this)| *any = this.max(*any));
     }
-    if is_unwanted {
+    if needles.is_unwanted {
         pages = PageSet::all(block.groups().len());
     }
     (pages, all)
@@ -242,7 +281,13 @@ impl Needle {
             true => SoughtInLines::ignoring_case(&text),
             false => SoughtInLines::new(&text),
         };
-        Self { finder: TextFinder::new(&text, ignores_case), sought, ignores_case, text }
+        Self {
+            finder: TextFinder::new(&text, ignores_case),
+            sought,
+            query: OnceLock::new(),
+            ignores_case,
+            text,
+        }
     }
 
     /// Returns the string's candidate pages and the result for each template. Appends what to search values for to
@@ -254,10 +299,6 @@ impl Needle {
         values: &mut Vec<SoughtValue>,
         lookup: &mut Lookup<'_>,
     ) -> (PageSet, Vec<TemplateMatch>) {
-        if self.may_be_written_otherwise(block) {
-            let templates = vec![TemplateMatch::Maybe; block.opened.templates.len()];
-            return (PageSet::all(block.groups().len()), templates);
-        }
         let (text, mut found) = (self.text.as_bytes(), self.by_templates(block));
         let mut words = WordPages::new();
         if found.in_text {
@@ -294,13 +335,13 @@ impl Needle {
     /// U+017F and U+212A case-fold to s and k. They are very rare, so a block that may contain them is simply scanned
     /// in full.
     fn may_be_written_otherwise(&self, block: &LogBlockReader) -> bool {
-        let words = &block.opened.outline.words;
-        let has = |letter: char, other: &str| {
+        let has = |&(letter, other): &(char, &str)| {
+            let words = block.opened.outline.words.get();
             let is_in = |text: &[u8]| memmem::find(text, other.as_bytes()).is_some();
             self.text.contains(letter)
                 && (words.list == WordList::Some || is_in(&words.text) || is_in(block.opened.index.text()))
         };
-        self.ignores_case && (has('s', "\u{17f}") || has('k', "\u{212a}"))
+        self.ignores_case && OTHER_SPELLINGS.iter().any(has)
     }
 
     /// Keeps the cross-boundary matches that the word list cannot rule out, and adds their pages.
@@ -474,7 +515,7 @@ impl Needle {
         }
         let words = words_with(block, word, cut, self.ignores_case)?;
         let mut hashes: Vec<u32> = words.into_iter().map(of_word).collect();
-        for class in IdClass::listed(&block.opened.outline.words.text)
+        for class in IdClass::listed(&block.opened.outline.words.get().text)
             .filter(|class| class.may_contain(word, self.ignores_case))
         {
             match &whole {
@@ -517,7 +558,7 @@ fn words_with<'a>(
     (cut_before, cut_after): (bool, bool),
     ignores_case: bool,
 ) -> Option<Vec<&'a [u8]>> {
-    let words = &block.opened.outline.words;
+    let words = block.opened.outline.words.get();
     let shape = match words.list {
         WordList::Some => return None,
         WordList::All => word.to_vec(),

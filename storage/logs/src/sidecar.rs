@@ -2,29 +2,35 @@
 //!
 //! Format (little-endian; `v` is a LEB128 varint, `z` a zigzag varint):
 //! ```text
-//! "SXLI" | u32 version (2) | four times { u64 offset, u64 length }: runs, templates, words, tokens
+//! "SXLI" | u32 version | four times { u64 offset, u64 length }: runs, templates, words, tokens
 //! runs       v row groups { v rows, z group's first time,
 //!                           v runs { v stream, v rows, v bytes, z first − group's first, v last − first } }, times in ns
 //! templates  v templates { v rows, v pages { v delta } }
+//! directory  only in version 3, in the gap before the words: for each row group, that of its [word index](crate::words)
 //! words      u8 completeness | v length of the decoded list (the words, each with a newline before and after) |
 //!            zstd-compressed, per word: u8 prefix length shared with the previous word, remaining bytes, newline
 //!            completeness: 0 partial, 3 complete, 4 complete with `0` for each run of digits; 1, 2: as 3, 4 without ID classes
 //! minutes    optional, in the gap before the tokens: per row group { v length, the counts of `minutes` }
 //! tokens     u8 hash bits h | u8 bucket bits b | u8 group bits g | u8 width w | 2^b + 1 times u32 bucket start |
 //!            entries of w bytes, sorted: (the h − b lower bits of the hash) << g | row group
+//! frames     only in version 3, after the tokens: those of the word indexes
 //! ```
 //! Only the upper h bits of a hash are stored, and the upper b of those select the bucket. Hashes can collide, so rows
 //! are always rechecked.
 //!
 //! The sidecar holds nothing that is not also in the tables, but the reader needs it to open a block.
 
-use std::ops::Range;
+use std::{ops::Range, sync::OnceLock};
 
+use bytes::Bytes;
 use sextant_model::varint;
 use sextant_storage::{Result, StorageError};
 
+use crate::{format::LogFormat, words::WordIndex};
+
 const MAGIC: &[u8; 4] = b"SXLI";
-const VERSION: u32 = 2;
+/// The versions of [`LogFormat::V3`] and earlier, and of [`LogFormat::V4`].
+const VERSIONS: [u32; 2] = [2, 3];
 /// Magic, version, sections.
 pub(crate) const HEADER_BYTES: usize = 8 + 4 * 16;
 
@@ -77,7 +83,9 @@ pub(crate) struct TemplatePages {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outline {
     pub templates: Vec<TemplatePages>,
-    pub words: Words,
+    pub words: PackedWords,
+    /// By row group. Empty if none has one.
+    pub word_indexes: Vec<Option<WordIndex>>,
     pub tokens: Tokens,
 }
 
@@ -109,6 +117,30 @@ pub(crate) struct Words {
     pub list: WordList,
     /// The words, each with a newline before and after.
     pub text: Vec<u8>,
+}
+
+/// A word list that is decoded when a search first needs it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PackedWords {
+    list: WordList,
+    packed: Vec<u8>,
+    length: usize,
+    words: OnceLock<Words>,
+}
+
+impl PackedWords {
+    /// A list that cannot be decoded rules nothing out.
+    pub fn get(&self) -> &Words {
+        self.words.get_or_init(|| {
+            let text = unpack_words(&self.packed, self.length);
+            text.map_or_else(Words::default, |text| Words { list: self.list, text })
+        })
+    }
+
+    /// Bytes once it is decoded.
+    pub fn memory(&self) -> usize {
+        self.packed.len() + self.length
+    }
 }
 
 /// The token hash table, which is read on demand.
@@ -236,17 +268,19 @@ impl Tokens {
     }
 }
 
-/// Writes a sidecar.
+/// Writes a sidecar. Also returns how much of its start a reader needs to look up a token's entries.
 pub(crate) fn encode(
+    format: LogFormat,
     groups: &[GroupRuns],
     templates: &[TemplatePages],
     words: &Words,
     minutes: &[Vec<u8>],
     tokens: &[u8],
-) -> Vec<u8> {
+    word_indexes: &[Option<(WordIndex, Bytes)>],
+) -> (Vec<u8>, usize) {
     let mut out = vec![0; HEADER_BYTES];
     out[..4].copy_from_slice(MAGIC);
-    out[4..8].copy_from_slice(&VERSION.to_le_bytes());
+    out[4..8].copy_from_slice(&VERSIONS[usize::from(format >= LogFormat::V4)].to_le_bytes());
     let mut sections = Vec::new();
     let mut end = |out: &Vec<u8>, start: usize| sections.push((start as u64, (out.len() - start) as u64));
     let start = out.len();
@@ -264,6 +298,12 @@ pub(crate) fn encode(
         }
     }
     end(&out, start);
+    if word_indexes.iter().any(Option::is_some) {
+        for index in word_indexes {
+            WordIndex::encode(index.as_ref().map(|(directory, _)| directory), &mut out);
+        }
+    }
+
     let start = out.len();
     out.push(words.list as u8);
     varint::put(&mut out, words.text.len() as u64);
@@ -274,13 +314,17 @@ pub(crate) fn encode(
         out.extend_from_slice(group);
     }
     let start = out.len();
+    let frames = word_indexes.iter().flatten().map(|(_, frames)| frames);
+    out.reserve_exact(tokens.len() + frames.clone().map(Bytes::len).sum::<usize>());
     out.extend_from_slice(tokens);
     end(&out, start);
+    let before_entries = out.len() - entry_bytes(tokens);
+    frames.for_each(|frames| out.extend_from_slice(frames));
     for (i, (offset, length)) in sections.into_iter().enumerate() {
         out[8 + i * 16..][..8].copy_from_slice(&offset.to_le_bytes());
         out[16 + i * 16..][..8].copy_from_slice(&length.to_le_bytes());
     }
-    out
+    (out, before_entries)
 }
 
 /// Upper bound on the size of a word list. See `WORDS_MAX`, which limits it when words are collected.
@@ -301,9 +345,6 @@ fn pack_words(text: &[u8]) -> Vec<u8> {
 }
 
 fn unpack_words(packed: &[u8], length: usize) -> Option<Vec<u8>> {
-    if length > WORDS_BYTES_MAX {
-        return None;
-    }
     let packed = zstd::bulk::decompress(packed, 2 * length + 1).ok()?;
     let mut text = Vec::with_capacity(length);
     text.push(b'\n');
@@ -345,8 +386,8 @@ pub(crate) fn sections(object: &str, header: &[u8]) -> Result<[Range<u64>; 4]> {
         return Err(bad("not a log sidecar"));
     }
     let version = u32::from_le_bytes([header[4], header[5], header[6], header[7]]);
-    if version != VERSION {
-        return Err(bad(&format!("has version {version}, this release reads {VERSION}")));
+    if !VERSIONS.contains(&version) {
+        return Err(bad(&format!("has version {version}, which this release cannot read")));
     }
     let number = |at: usize| header[at..].first_chunk().map_or(0, |b| u64::from_le_bytes(*b));
     let mut out = [0..0, 0..0, 0..0, 0..0];
@@ -363,7 +404,7 @@ pub(crate) fn outline_bytes(sections: &[Range<u64>; 4]) -> u64 {
 }
 
 /// The size of the entries in a result of [`encode_tokens`].
-pub(crate) fn entry_bytes(tokens: &[u8]) -> usize {
+fn entry_bytes(tokens: &[u8]) -> usize {
     Tokens::new(tokens, &(0..tokens.len() as u64)).map_or(0, |table| table.count() * table.width)
 }
 
@@ -382,18 +423,32 @@ pub(crate) fn decode(object: &str, bytes: &[u8]) -> Result<(Outline, RunTable)> 
             2 | 4 => WordList::Shapes,
             _ => WordList::Some,
         };
-        let n = varint::get(&mut r)?;
-        Some(Words { list, text: unpack_words(r, n as usize)? })
+        let length =
+            usize::try_from(varint::get(&mut r)?).ok().filter(|length| *length <= WORDS_BYTES_MAX)?;
+        Some(PackedWords { list, packed: r.to_vec(), length, words: OnceLock::new() })
     });
+    let directory = bytes.get(sections[1].end as usize..sections[2].start as usize).ok_or_else(bad)?;
+    let word_indexes = WordIndex::decode_all(directory, sections[3].end).ok_or_else(bad)?;
+    let fits = |(index, group): (&Option<WordIndex>, &GroupRuns)| {
+        index.as_ref().is_none_or(|it| it.rows <= group.rows)
+    };
+    if ![0, groups.len()].contains(&word_indexes.len()) || !word_indexes.iter().zip(&groups).all(fits) {
+        return Err(bad());
+    }
     let tokens = Tokens::new(tokens, &sections[3]).ok_or_else(bad)?;
-    Ok((Outline { templates, words: words.ok_or_else(bad)?, tokens }, RunTable { groups, offsets, minutes }))
+    Ok((
+        Outline { templates, words: words.ok_or_else(bad)?, word_indexes, tokens },
+        RunTable { groups, offsets, minutes },
+    ))
 }
 
 /// Decodes a sidecar or its copy, with the counts by minute. Used by tests and as a fuzz target.
 pub(crate) fn walk_index(bytes: &[u8]) -> Option<()> {
     let copy = super::opening::Opening::decode(bytes, [1 << 20; 2]);
     drop(super::read::unpack_footer(copy.as_ref().map_or(bytes, |copy| &copy.footer)));
-    let (_, runs) = decode("fuzz", copy.as_ref().map_or(bytes, |copy| &copy.index)).ok()?;
+    super::words::walk_frame(bytes);
+    let (outline, runs) = decode("fuzz", copy.as_ref().map_or(bytes, |copy| &copy.index)).ok()?;
+    outline.words.get();
     let mut counted = runs.minutes.iter().zip(&runs.groups).filter(|(counts, _)| !counts.is_empty());
     counted.try_for_each(|(counts, group)| super::minutes::decode(counts, &group.runs).map(drop))
 }
@@ -463,6 +518,7 @@ fn decode_templates(mut r: &[u8]) -> Option<Vec<TemplatePages>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{LogBlockOptions, encode::ColumnEncoder};
 
     fn encoded(entries: &[u64]) -> Vec<u8> {
         let run = |stream, start, rows, max_ns| Run { stream, start, rows, bytes: 9, min_ns: 5, max_ns };
@@ -471,7 +527,10 @@ mod tests {
             [GroupRuns { rows: 3, min_ns: 5, max_ns, runs: vec![run(4, 0, 1, 5), run(2, 1, 2, max_ns)] }];
         let templates = [TemplatePages { rows: 3, pages: vec![0, 3, 9] }];
         let words = Words { list: WordList::All, text: b"\nab\n".to_vec() };
-        encode(&groups, &templates, &words, &[vec![1, 1, 4, 2]], &encode_tokens(entries.to_vec(), 32, 250))
+        let mut encoder = ColumnEncoder::new(&LogBlockOptions::default()).unwrap();
+        let index = crate::words::build(&[(1, "request 12345 failed")], &mut encoder).unwrap();
+        let tokens = encode_tokens(entries.to_vec(), 32, 250);
+        encode(LogFormat::V4, &groups, &templates, &words, &[vec![1, 1, 4, 2]], &tokens, &[Some(index)]).0
     }
 
     #[test]
@@ -485,7 +544,7 @@ mod tests {
             let second = &mut &bytes[runs.offsets[0][1] as usize..runs.offsets[0][2] as usize];
             assert_eq!(decode_run(second, 5, 1), Some(runs.groups[0].runs[1]));
             let s = sections("x", &bytes).unwrap();
-            let all = outline.tokens.all(&bytes[s[3].start as usize..]).unwrap();
+            let all = outline.tokens.all(&bytes[s[3].start as usize..s[3].end as usize]).unwrap();
             let cut = |e: &u64| e & (u64::MAX << (64 - outline.tokens.hash_bits()) | u64::from(u32::MAX));
             assert_eq!(all, entries.iter().map(cut).collect::<Vec<_>>());
             let slice = |r: Range<u64>| &bytes[r.start as usize..r.end as usize];

@@ -28,10 +28,14 @@ use super::{
     split::{Guard, Splitter},
     table::{self, Assembly, Chunk, Group, LineTable, fixed_fields},
     tokens::TokenCollector,
+    words::{self, WordIndex, can_cover},
 };
 
 /// Maximum bytes of line text per row group, and of metadata.
 pub(super) const GROUP_BYTES: usize = 64 << 20;
+
+/// If at most one row in this many has no long text, the word index covers those too, so that a search needs no templates.
+const UNCOVERED_SHARE: usize = 4;
 
 /// A reference to a line in its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -224,6 +228,8 @@ pub(super) struct Writer {
     pub minutes: Vec<Vec<u8>>,
     pub templates: Vec<TemplatePages>,
     pub tokens: TokenCollector,
+    /// By row group, the directory and the frames.
+    pub word_indexes: Vec<Option<(WordIndex, Bytes)>>,
     /// Which columns have at least one value.
     pub used: Vec<bool>,
     /// Whether the manifest gets the block's range of places.
@@ -237,12 +243,13 @@ impl Writer {
             splitter: Splitter::new(),
             guards: vec![Guard::default(); streams.len()],
             streams: streams.into_iter().map(StreamRows::new).collect(),
-            encoder: ColumnEncoder::new(options.zstd_level)?,
+            encoder: ColumnEncoder::new(options)?,
             groups: Vec::new(),
             runs: Vec::new(),
             minutes: Vec::new(),
             templates: Vec::new(),
             tokens: TokenCollector::new(),
+            word_indexes: Vec::new(),
             used: Vec::new(),
             records_places: false,
             is_laid_out: options.level >= LAID_OUT_LEVEL,
@@ -339,18 +346,30 @@ impl Writer {
             let chunk = self.encoder.whole(&field, Values::Numbers(values), may_repeat)?;
             chunks.push((field, chunk));
         }
-        let group = self.runs.len() as u32;
+        let (group, mut has_long_text) = (self.runs.len() as u32, vec![false; n]);
+        let line = |row: u32| source.line(&rows[row as usize]);
         for id in self.splitter.columns.filled() {
             self.use_column(id);
             let column = self.splitter.columns.get(id);
             let field = Arc::new(column.field());
             chunks.push((field.clone(), self.encoder.some(&field, column.values(), column.rows(), n)?));
-            if id != self.splitter.columns.row_id {
+            if self.encoder.has_long_text() && column.is_prose() {
+                column.rows().iter().for_each(|&row| has_long_text[row as usize] = true);
+                let uncovered = (0..).zip(column.rows()).filter(|(_, row)| !can_cover(line(**row)));
+                self.tokens.collect(column, &Vec::from_iter(uncovered.map(|(position, _)| position)), group);
+            } else if id != self.splitter.columns.row_id {
                 self.tokens.collect(column, self.encoder.distinct(), group);
             }
             self.splitter.columns.clear(id);
         }
         self.tokens.end_group(group);
+        let covers_all = has_long_text.iter().filter(|has| !**has).count() * UNCOVERED_SHARE <= n;
+        let covered = (0..n as u32)
+            .filter(|&row| covers_all || has_long_text[row as usize])
+            .map(|row| (row, line(row)));
+        let covered = Vec::from_iter(covered.filter(|(_, line)| can_cover(line)));
+        let index = (!covered.is_empty()).then(|| words::build(&covered, &mut self.encoder));
+        self.word_indexes.push(index.transpose()?);
         self.groups.push(Group { rows: n, chunks });
         let min_ns = runs.iter().map(|r| r.min_ns).min().unwrap_or(0);
         let max_ns = runs.iter().map(|r| r.max_ns).max().unwrap_or(0);
@@ -420,9 +439,11 @@ impl Writer {
         let properties = table::properties(options)?;
         let (tokens, hash_bits, words) = self.tokens.finish();
         let tokens = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
-        let index = Bytes::from(sidecar::encode(&self.runs, &self.templates, &words, &self.minutes, &tokens));
-        let opened =
-            (index.len() - sidecar::entry_bytes(&tokens)).next_multiple_of(CHUNK_BYTES).min(index.len());
+        let (runs, indexes) = (&self.runs, self.word_indexes);
+        let (index, opened) =
+            sidecar::encode(options.format, runs, &self.templates, &words, &self.minutes, &tokens, &indexes);
+        drop(indexes);
+        let (opened, index) = (opened.next_multiple_of(CHUNK_BYTES).min(index.len()), Bytes::from(index));
         let copy = Opening::outline(index.slice(..opened), &lines);
         let mut objects = vec![
             (names::TEMPLATES, write_templates(&templates, &self.templates, &properties)?),

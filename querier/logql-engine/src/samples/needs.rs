@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use sextant_logql::Stage;
 use sextant_logql_eval::{Accumulator, Leaf};
 use sextant_logql_pipeline::Pipeline;
 use sextant_storage::ReadRanges;
@@ -26,6 +27,14 @@ impl Compiled {
     /// Whether the leaf only counts the lines of its streams, or their bytes.
     pub fn only_counts(&self) -> bool {
         self.leaf.takes_counts() && self.leaf.unwrap.is_none() && keeps_all(&self.leaf.log.stages)
+    }
+
+    /// Whether it only counts the lines that pass line filters, all of which the scan applies.
+    pub fn only_counts_matches(&self) -> bool {
+        self.leaf.takes_counts()
+            && self.leaf.unwrap.is_none()
+            && self.leaf.log.stages.iter().all(|stage| matches!(stage, Stage::LineFilter(_)))
+            && self.rest.as_ref().is_some_and(|rest| !rest.needs_text())
     }
 
     /// The interval to which a whole run can be added without reading it, unless its metadata is needed.

@@ -1,6 +1,9 @@
 //! Reads the rows of a block's row group. Rows are pruned in stages, cheapest first: by the sidecar, by field columns,
 //! then by running the pipeline on selected values. Only the remaining lines are reconstructed.
 
+mod matches;
+mod turns;
+
 use std::{
     ops::Range,
     sync::{Arc, OnceLock},
@@ -116,7 +119,7 @@ impl OpenBlock {
             }
         }
         for found in futures::future::try_join_all(lookups).await? {
-            match found.as_text() {
+            match found.as_text(&block) {
                 Some(text) => texts.push(text),
                 None => by_fields.push(found),
             }
@@ -273,6 +276,9 @@ impl Stored {
             let _memory = self.found.memory.memory().reserve(rows.code_bytes())?;
             return wanted.iter().try_for_each(|(run, labels)| visitor.lengths(self, labels, run, &rows));
         }
+        if !needs.metadata && self.count_matches(&wanted, visitor).await? {
+            return Ok(());
+        }
         let partial = if needs.text || needs.metadata {
             visitor.partial(&self.block, candidates, &self.found.partial)
         } else {
@@ -405,14 +411,14 @@ impl Stored {
         Ok(Some((rows, spans)))
     }
 
-    /// Reads the rows of `wanted` that may match.
+    /// Reads the rows of `spans` that may match.
     async fn matching(
         &self,
         wanted: &Runs<'_>,
+        mut spans: Spans,
         needs: LogNeeds,
         visitor: &mut impl Visitor,
     ) -> Result<Option<(LogRows, Spans)>, LogError> {
-        let mut spans = self.narrowed(wanted, self.range_of(visitor)).await?;
         if let Some(sieve) = visitor.sieve() {
             spans = self.sieved(wanted, spans, sieve).await?;
         }
@@ -453,10 +459,27 @@ impl Stored {
         needs: LogNeeds,
         visitor: &mut impl Visitor,
     ) -> Result<(), LogError> {
-        let read = match visitor.counts_times() {
-            true => self.within_limit(wanted, visitor).await?,
-            false => self.matching(wanted, needs, visitor).await?,
-        };
+        if visitor.counts_times() {
+            let read = self.within_limit(wanted, visitor).await?;
+            return self.pass(wanted, read, needs, visitor);
+        }
+        let spans = self.narrowed(wanted, self.range_of(visitor)).await?;
+        let mut turns = self.turns(spans, visitor.limit()).await?;
+        while let Some(spans) = turns.next(self.range_of(visitor)) {
+            let read = self.matching(wanted, spans, needs, visitor).await?;
+            self.pass(wanted, read, needs, visitor)?;
+            visitor.settle();
+        }
+        Ok(())
+    }
+
+    fn pass(
+        &self,
+        wanted: &Runs<'_>,
+        read: Option<(LogRows, Spans)>,
+        needs: LogNeeds,
+        visitor: &mut impl Visitor,
+    ) -> Result<(), LogError> {
         let (Some((rows, spans)), candidates) = (read, self.candidates()) else { return Ok(()) };
         let _memory = self.found.memory.memory().reserve(rows.code_bytes())?;
         let (mut line, mut metadata) = (String::new(), MetadataBuf::default());

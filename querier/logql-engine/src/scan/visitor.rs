@@ -9,7 +9,7 @@ use sextant_model::Labels;
 use sextant_storage_logs::{LogBlockReader, LogCandidates, LogNeeds, LogRows, LogValues, PartialLines, Run};
 
 use super::Stored;
-use crate::{LogError, sieve::Sieve};
+use crate::{Direction, LogError, sieve::Sieve};
 
 /// Consumes rows, stream by stream.
 pub(crate) trait Visitor: Send {
@@ -32,6 +32,14 @@ pub(crate) trait Visitor: Send {
         let (first, last) = self.range();
         first <= timestamp_ns && timestamp_ns <= last
     }
+
+    /// How many lines the visitor keeps, and from which end.
+    fn limit(&self) -> Option<(usize, Direction)> {
+        None
+    }
+
+    /// Narrows [`Self::range`] by the rows so far.
+    fn settle(&mut self) {}
 
     /// Whether the visitor uses timestamps to narrow down the wanted rows.
     fn counts_times(&self) -> bool {
@@ -71,6 +79,12 @@ pub(crate) trait PartialVisitor: Visitor {
 
     /// Whether the timestamps of a run are needed. `range` is the scanned range in nanoseconds, inclusive.
     fn needs_times(&self, rows: &Run, range: (i64, i64)) -> bool;
+
+    /// Whether it suffices to count the lines that pass the scan's filters, unless their metadata is needed.
+    fn takes_matches(&self) -> bool;
+
+    /// Consumes such counts, each as a run that [needs no times](Self::needs_times).
+    fn matches(&mut self, labels: &Labels, counts: &[Run]) -> Result<(), LogError>;
 
     /// Whether the lengths of lines can replace their text.
     fn takes_lengths(&self) -> bool;

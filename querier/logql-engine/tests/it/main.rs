@@ -8,6 +8,7 @@ mod fields;
 mod latency;
 mod layouts;
 mod lines;
+mod long_text;
 mod many_streams;
 mod memory;
 mod neighbours;

@@ -21,7 +21,8 @@ fn read_back(field: FieldRef, chunk: Chunk) -> ArrayRef {
 
 #[test]
 fn columns_of_every_density_and_variety_come_back() {
-    let (mut rng, mut encoder) = (StdRng::seed_from_u64(3), ColumnEncoder::new(1).unwrap());
+    let (mut rng, mut encoder) =
+        (StdRng::seed_from_u64(3), ColumnEncoder::new(&LogBlockOptions::default()).unwrap());
     for case in 0..200 {
         let total = [1, 9, 130, 1000, PAGE_ROWS, PAGE_ROWS + 1, 2 * PAGE_ROWS + 77][case % 7];
         let distinct = [1, 2, 3, 17, 256, 257, 3000, i64::MAX][case % 8];

@@ -3,6 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use arrow_array::{Int32Array, cast::AsArray, types::Int32Type};
+use bytes::Bytes;
 use parquet::{
     arrow::{
         ProjectionMask,
@@ -105,7 +106,9 @@ impl Writer {
             // Encoding statistics read from a footer are not written back, so rebuild them. Searches need them to trust
             // a dictionary.
             let encodings = column.page_encoding_stats_mask().into_iter().flat_map(|mask| mask.encodings());
-            let stats = encodings.flat_map(|encoding| page_stats(encoding, group.rows as usize)).collect();
+            let offset_index = index.and_then(|o| o.get(i)).cloned();
+            let pages = offset_index.as_ref().map_or(0, |index| index.page_locations().len());
+            let stats = encodings.flat_map(|encoding| page_stats(encoding, pages)).collect();
             let with_stats = column.clone().into_builder().set_page_encoding_stats(stats).build();
             let close = ColumnCloseResult {
                 bytes_written: column.compressed_size() as u64,
@@ -113,12 +116,14 @@ impl Writer {
                 metadata: with_stats.map_err(|e| bad(e.to_string()))?,
                 bloom_filter: None,
                 column_index: None,
-                offset_index: index.and_then(|o| o.get(i)).cloned(),
+                offset_index,
             };
             chunks.push((Arc::new(field), Chunk { bytes: None, close: Box::new(close) }));
         }
         self.groups.push(Group { rows: group.rows as usize, chunks });
         self.runs.push(runs);
+        // Its frames follow with the rest of the index.
+        self.word_indexes.push(block.word_index(g).map(|directory| (directory.clone(), Bytes::new())));
         self.minutes.push(block.streams.minutes.get(g).cloned().unwrap_or_default());
         Ok(())
     }
@@ -132,8 +137,16 @@ impl Writer {
         let section = index.get(sections[3].start as usize..sections[3].end as usize);
         let tokens = section.and_then(|s| known.all(s));
         let tokens = tokens.ok_or_else(|| block.objects.nonsense(names::INDEX, "truncated hash table"))?;
-        self.tokens.copy(&tokens, known.hash_bits(), &block.opened.outline.words, moved);
+        self.tokens.copy(&tokens, known.hash_bits(), block.opened.outline.words.get(), moved);
         self.tokens.is_folded &= block.opened.is_folded;
+        for &group in moved.iter().flatten() {
+            if let Some((directory, frames)) = &mut self.word_indexes[group as usize] {
+                let own = index.get(directory.range().start as usize..directory.range().end as usize);
+                *frames = index.slice_ref(
+                    own.ok_or_else(|| block.objects.nonsense(names::INDEX, "truncated word index"))?,
+                );
+            }
+        }
         Ok(())
     }
 }

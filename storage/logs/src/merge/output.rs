@@ -185,6 +185,8 @@ impl Output {
     fn written(&mut self) -> u64 {
         let chunks = self.writer.groups[self.measured_groups..].iter().flat_map(|g| &g.chunks);
         self.measured_bytes += chunks.map(|(_, chunk)| chunk.close.bytes_written).sum::<u64>();
+        let indexes = self.writer.word_indexes[self.measured_groups..].iter().flatten();
+        self.measured_bytes += indexes.map(|(index, _)| index.range().end - index.range().start).sum::<u64>();
         self.measured_groups = self.writer.groups.len();
         self.measured_bytes + self.writer.tokens.memory() as u64
     }

@@ -8,13 +8,17 @@ use std::ops::Range;
 use sextant_storage::{BlockCache, BlockMeta, CacheKey, ReadRanges, names};
 
 use super::{DISTANCE, LogBlockReader, LogCandidates, LogRows, TEMPLATE, TIME, pages_of};
-use crate::{Deleted, FieldCandidates, PartialLines, Run, pages::GROUP_PAGES, table::FIXED};
+use crate::{Deleted, FieldCandidates, PartialLines, Run, table::FIXED};
 
 /// The columns of a block that a scan may read. The default is the timestamps.
 #[derive(Default)]
 pub struct LogColumns {
     /// Without the timestamps.
     leaves: Vec<usize>,
+    /// Whether a search or a limit may leave few rows. Only the read itself then knows which of a long text's pages it needs.
+    is_selective: bool,
+    /// Whether a word index decides what is read of a row group that has one.
+    is_search: bool,
 }
 
 impl LogBlockReader {
@@ -45,11 +49,15 @@ impl LogBlockReader {
             leaves.extend(rows.columns_within(candidates, &candidates.templates).0);
             leaves.extend(rows.columns_filtered(candidates, &candidates.templates).0);
         }
-        LogColumns { leaves }
+        let is_search = candidates.is_some();
+        LogColumns { leaves, is_selective: is_search || partial.is_none() || !fields.is_empty(), is_search }
     }
 
     /// Adds the pages of some columns that hold `runs`.
     pub fn ranges(&self, group: usize, runs: &[Run], columns: &LogColumns, out: &mut ReadRanges) {
+        if columns.is_search && self.has_word_index(group) {
+            return;
+        }
         // A deletion may have a line filter.
         if !out.trusts_cache()
             && (!self.tombstones.is_empty() || !self.expiries.is_empty())
@@ -62,6 +70,7 @@ impl LogBlockReader {
         let key = |offset: u64| CacheKey::Page(self.meta().id, offset.cast_signed());
         if !first.iter().any(|page| out.has_decoded(&self.objects, &key(page.start))) {
             let leaves = [TIME].into_iter().chain(columns.leaves.iter().copied());
+            let leaves = leaves.filter(|leaf| !(columns.is_selective && self.is_halved(group, *leaf)));
             out.add(&self.objects, names::LINES, self.pages(group, runs, leaves));
         }
     }
@@ -74,13 +83,20 @@ impl LogBlockReader {
         self.whole_ranges(group, runs, out);
     }
 
-    /// Adds the pages of all columns that hold `runs`.
+    /// Adds the pages of all columns that hold `runs`, except those of long text.
     pub fn whole_ranges(&self, group: usize, runs: &[Run], out: &mut ReadRanges) {
-        out.add(
-            &self.objects,
-            names::LINES,
-            self.pages(group, runs, TIME..self.opened.layout.schema.num_columns()),
-        );
+        let leaves =
+            (TIME..self.opened.layout.schema.num_columns()).filter(|leaf| !self.is_halved(group, *leaf));
+        out.add(&self.objects, names::LINES, self.pages(group, runs, leaves));
+    }
+
+    fn is_halved(&self, group: usize, leaf: usize) -> bool {
+        self.opened.layout.chunk(group, leaf).is_some_and(|chunk| chunk.halvings > 0)
+    }
+
+    /// Whether a row group has pages so small that reading fewer rows reads fewer of them.
+    pub fn has_small_pages(&self, group: usize) -> bool {
+        (0..self.opened.layout.schema.num_columns()).any(|leaf| self.is_halved(group, leaf))
     }
 
     fn pages(&self, group: usize, runs: &[Run], leaves: impl Iterator<Item = usize>) -> Vec<Range<u64>> {
@@ -88,8 +104,7 @@ impl LogBlockReader {
         let chunks =
             leaves.take_while(|_| wanted != 0).filter_map(|leaf| self.opened.layout.chunk(group, leaf));
         let pages = chunks.flat_map(|chunk| {
-            let numbers = (0..GROUP_PAGES as usize).filter(|page| wanted & 1 << page != 0);
-            numbers.filter_map(|page| chunk.page(page)).chain(chunk.dictionary())
+            chunk.numbers(wanted).filter_map(|page| chunk.page(page)).chain(chunk.dictionary())
         });
         pages.map(|page| page.offset as u64..page.offset as u64 + page.compressed_page_size as u64).collect()
     }

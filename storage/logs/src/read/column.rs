@@ -7,6 +7,7 @@ use parquet::{
     file::{page_index::offset_index::PageLocation, serialized_reader::SerializedPageReader},
 };
 use sextant_storage::{CacheKey, Keep, ReadCharge, ReadStats, Result, names};
+use smallvec::SmallVec;
 
 use super::{
     LogBlockReader,
@@ -15,7 +16,7 @@ use super::{
 use crate::{
     clock::digits,
     columns::Kind,
-    pages::{GROUP_PAGES, PAGE_ROWS},
+    pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
     search::SoughtValue,
     value::{HEXADECIMAL, write_address, write_decimal, write_hex, write_short_hex, write_uuid},
 };
@@ -26,9 +27,11 @@ const PAGES: usize = GROUP_PAGES as usize;
 #[derive(Debug, Default)]
 pub(crate) struct Column {
     dictionary: Option<Arc<Typed>>,
-    pages: [Option<Arc<Page>>; PAGES],
+    /// How often its pages are halved.
+    halvings: u8,
+    pages: SmallVec<Option<Arc<Page>>, PAGES>,
     /// For each page, the first decoded row and the codes from that row on.
-    codes: [(usize, Vec<u32>); PAGES],
+    codes: SmallVec<(usize, Vec<u32>), PAGES>,
     /// Covers the dictionaries and pages of all columns that were loaded together.
     _charge: Option<Arc<ReadCharge>>,
 }
@@ -47,13 +50,31 @@ impl Numbers {
     }
 }
 
-/// Returns a row's page and its offset in that page.
-#[inline]
-fn place(row: usize) -> (usize, usize) {
-    (row / PAGE_ROWS, row % PAGE_ROWS)
-}
-
 impl Column {
+    /// Returns a row's page and its offset in that page.
+    #[inline]
+    fn place(&self, row: usize) -> (usize, usize) {
+        let shift = PAGE_ROWS.ilog2() - u32::from(self.halvings);
+        (row >> shift, row & ((1 << shift) - 1))
+    }
+
+    /// Converts rows of a page of [`PAGE_ROWS`] to rows of one of the pages that it is divided into.
+    fn within(&self, page: usize, rows: &Range<usize>) -> Range<usize> {
+        let size = PAGE_ROWS >> self.halvings;
+        let own = |row: usize| row.saturating_sub(page * size % PAGE_ROWS).min(size);
+        own(rows.start)..own(rows.end)
+    }
+
+    /// Whether each page has any of some rows.
+    fn pages_with(&self, rows: &[Range<u32>]) -> Vec<bool> {
+        let mut pages = vec![false; self.pages.len()];
+        for span in rows.iter().filter(|span| !span.is_empty()) {
+            let (first, last) = (self.place(span.start as usize).0, self.place(span.end as usize - 1).0);
+            pages.iter_mut().take(last + 1).skip(first).for_each(|has| *has = true);
+        }
+        pages
+    }
+
     /// Memory used by the dictionary and the pages, in bytes.
     fn page_bytes(&self) -> usize {
         let pages = self.pages.iter().flatten().map(|page| page.memory());
@@ -72,15 +93,17 @@ impl Column {
 
     /// Decodes the codes of a row range in each page. Worthwhile if more than a few rows are needed.
     pub fn decode(&mut self, rows: &[Range<usize>; PAGES]) {
-        for ((codes, page), rows) in self.codes.iter_mut().zip(&self.pages).zip(rows) {
-            *codes = (rows.start, page.as_ref().map_or_else(Vec::new, |p| p.codes(rows.clone())));
-        }
+        let codes = self.pages.iter().enumerate().map(|(number, page)| {
+            let rows = self.within(number, &rows[number >> self.halvings]);
+            (rows.start, page.as_ref().map_or_else(Vec::new, |p| p.codes(rows)))
+        });
+        self.codes = codes.collect();
     }
 
     /// Returns the code of a row's value, unique within its page, or [`NO_CODE`] if it is null.
     #[inline]
     pub fn code(&self, row: usize) -> u32 {
-        let (page, at) = place(row);
+        let (page, at) = self.place(row);
         if let Some((first, codes)) = self.codes.get(page)
             && let Some(code) = codes.get(at.wrapping_sub(*first))
         {
@@ -95,7 +118,7 @@ impl Column {
     /// Returns a key for a row's value that is unique within its row group.
     #[inline]
     pub fn key(&self, row: usize) -> u32 {
-        let (code, page) = (self.code(row), row / PAGE_ROWS);
+        let (code, page) = (self.code(row), self.place(row).0);
         match self.pages.get(page) {
             Some(Some(p)) if code != NO_CODE && p.own().is_some() => 1 << 31 | (page as u32) << 16 | code,
             _ => code,
@@ -105,7 +128,7 @@ impl Column {
     /// Returns the values that the codes of a row's page index into.
     #[inline]
     pub fn values(&self, row: usize) -> Option<&Typed> {
-        let page = self.pages.get(row / PAGE_ROWS)?.as_ref()?;
+        let page = self.pages.get(self.place(row).0)?.as_ref()?;
         page.own().or(self.dictionary.as_deref())
     }
 
@@ -124,7 +147,7 @@ impl Column {
             let own = page.own().map(&find);
             let wanted = own.as_ref().unwrap_or(&in_dictionary);
             if !wanted.is_empty() {
-                let rows = ((number * PAGE_ROWS) as u32..).zip(page.codes(0..PAGE_ROWS));
+                let rows = ((number * (PAGE_ROWS >> self.halvings)) as u32..).zip(page.codes(0..PAGE_ROWS));
                 out.extend(rows.filter(|(_, code)| wanted.binary_search(code).is_ok()).map(|(row, _)| row));
             }
         }
@@ -136,14 +159,21 @@ impl Column {
         own.chain(self.dictionary.as_deref()).map(Typed::len).sum()
     }
 
-    /// Returns the keys (see [`Self::key`]) of the non-null rows in a range of a page.
+    /// Returns the keys (see [`Self::key`]) of the non-null rows in a range of a page of [`PAGE_ROWS`].
     pub fn keys_of(&self, page: usize, rows: &Range<usize>) -> Vec<u32> {
-        let Some(Some(found)) = self.pages.get(page) else { return Vec::new() };
-        let mut codes = found.present_codes(rows);
-        if found.own().is_some() {
-            codes.iter_mut().for_each(|code| *code |= 1 << 31 | (page as u32) << 16);
-        }
-        codes
+        let keys = (page << self.halvings..(page + 1) << self.halvings).filter_map(|page| {
+            let found = self.pages.get(page)?.as_ref()?;
+            let mut codes = found.present_codes(&self.within(page, rows));
+            if found.own().is_some() {
+                codes.iter_mut().for_each(|code| *code |= 1 << 31 | (page as u32) << 16);
+            }
+            Some(codes)
+        });
+        let all = keys.reduce(|mut all, more| {
+            all.extend(more);
+            all
+        });
+        all.unwrap_or_default()
     }
 
     /// Appends the text of the value with the given key; see [`Self::key`].
@@ -163,7 +193,7 @@ impl Column {
     /// Returns a row's integer value.
     #[inline]
     pub fn int(&self, row: usize) -> Option<i64> {
-        let (page, at) = place(row);
+        let (page, at) = self.place(row);
         if let Some(n) = self.pages.get(page)?.as_ref()?.plain_int(at) {
             return Some(n);
         }
@@ -232,12 +262,13 @@ fn holding(mut columns: Vec<Column>, charge: ReadCharge) -> Vec<Column> {
 }
 
 impl LogBlockReader {
-    /// Like [`Self::load`], but drops columns that cannot contain any of the search strings. For most of them only the
+    /// Like [`Self::load_rows`], but drops columns that cannot contain any of the search strings. For most of them only the
     /// dictionary is read. Also returns the indexes of the remaining columns.
     pub(crate) async fn load_having(
         &self,
         group: usize,
         pages: u8,
+        rows: &[Range<u32>],
         mut leaves: Vec<usize>,
         sought: &[&SoughtValue],
         stats: &ReadStats,
@@ -251,7 +282,7 @@ impl LogBlockReader {
             told.into_iter().zip(dictionaries).filter(|(_, column)| is_without(column)).peekable();
         // Both are in the same order.
         leaves.retain(|leaf| without.next_if(|(other, _)| other == leaf).is_none());
-        let columns = self.load(group, pages, &leaves, stats).await?;
+        let columns = self.load_rows(group, pages, rows, &leaves, stats).await?;
         Ok(leaves.into_iter().zip(columns).filter(|(_, column)| !is_without(column)).unzip())
     }
 
@@ -260,7 +291,7 @@ impl LogBlockReader {
         let chunk = self.opened.layout.chunk(group, leaf).filter(|chunk| chunk.dictionary().is_none());
         let cached =
             |page| self.objects.cache().parsed(&CacheKey::Page(self.meta().id, chunk?.page(page)?.offset));
-        Column { pages: std::array::from_fn(cached), ..Column::default() }
+        Column { pages: (0..PAGES).map(cached).collect(), ..Column::default() }
     }
 
     /// Loads the given pages of the columns with indexes `leaves`.
@@ -271,13 +302,26 @@ impl LogBlockReader {
         leaves: &[usize],
         stats: &ReadStats,
     ) -> Result<Vec<Column>> {
-        self.load_each(group, &Vec::from_iter(leaves.iter().map(|&leaf| (leaf, pages))), stats).await
+        self.load_rows(group, pages, std::slice::from_ref(&(0..GROUP_ROWS as u32)), leaves, stats).await
     }
 
-    /// Like [`Self::load`], with the pages of each column beside its index.
+    /// Like [`Self::load`], but of pages that are halved, it loads only those with any of `rows`.
+    pub(crate) async fn load_rows(
+        &self,
+        group: usize,
+        pages: u8,
+        rows: &[Range<u32>],
+        leaves: &[usize],
+        stats: &ReadStats,
+    ) -> Result<Vec<Column>> {
+        self.load_each(group, rows, &Vec::from_iter(leaves.iter().map(|&leaf| (leaf, pages))), stats).await
+    }
+
+    /// Like [`Self::load_rows`], with the pages of each column beside its index.
     pub(super) async fn load_each(
         &self,
         group: usize,
+        rows: &[Range<u32>],
         leaves: &[(usize, u8)],
         stats: &ReadStats,
     ) -> Result<Vec<Column>> {
@@ -286,15 +330,17 @@ impl LogBlockReader {
         let (id, cache) = (self.meta().id, self.objects.cache());
         let (mut columns, mut missing) = (Vec::with_capacity(leaves.len()), Vec::new());
         for (at, &(leaf, pages)) in leaves.iter().enumerate() {
-            let mut column = Column::default();
             let chunk = layout.chunk(group, leaf).ok_or_else(|| bad(format!("column {leaf} is missing")))?;
+            let mut column = Column { halvings: chunk.halvings, ..Column::default() };
+            column.pages.resize(PAGES << chunk.halvings, None);
+            let is_wanted = (chunk.halvings > 0).then(|| column.pages_with(rows));
             if let Some(location) = chunk.dictionary() {
                 column.dictionary = cache.parsed(&CacheKey::Page(id, location.offset));
                 if column.dictionary.is_none() {
                     missing.push(Missing { at, page: None, location });
                 }
             }
-            for page in (0..PAGES).filter(|page| pages & 1 << page != 0) {
+            for page in chunk.numbers(pages).filter(|page| is_wanted.as_ref().is_none_or(|all| all[*page])) {
                 let Some(location) = chunk.page(page) else { continue };
                 column.pages[page] = cache.parsed(&CacheKey::Page(id, location.offset));
                 if column.pages[page].is_none() {

@@ -13,8 +13,9 @@ use parquet::{
     schema::types::SchemaDescPtr,
 };
 use sextant_model::varint;
+use smallvec::SmallVec;
 
-use crate::pages::{GROUP_PAGES, PAGE_ROWS};
+use crate::pages::{GROUP_PAGES, HALVINGS_MAX, PAGE_ROWS};
 
 /// A compact page index for the line table.
 pub(crate) struct Layout {
@@ -30,7 +31,9 @@ pub(crate) struct Layout {
 pub(crate) struct ChunkPages {
     start: i64,
     /// Each page's offset from `start` and its size. The dictionary, if any, precedes the first page.
-    pages: [(i32, i32); GROUP_PAGES as usize],
+    pages: SmallVec<(i32, i32), { GROUP_PAGES as usize }>,
+    /// How often its pages are halved; see [`HALVINGS_MAX`].
+    pub halvings: u8,
     /// Whether all pages are dictionary-encoded.
     pub is_coded: bool,
 }
@@ -55,14 +58,18 @@ impl Layout {
 
     /// Approximate memory usage in bytes.
     pub fn memory(&self) -> usize {
-        size_of_val(&self.chunks[..]) + self.schema.num_columns() * 400
+        let halved = self.chunks.iter().filter(|chunk| chunk.halvings > 0);
+        halved.map(|chunk| size_of_val(&chunk.pages[..])).sum::<usize>()
+            + size_of_val(&self.chunks[..])
+            + self.schema.num_columns() * 400
     }
 }
 
 /// Encodes what readers need of a footer and its page index, which is a fraction of them if the table has many columns.
 /// ```text
 /// v length | a Parquet footer with only the first row group |
-/// for each chunk: z start − end of the chunk before, u8 whether it is coded, for each page { z start − end of the page before, z bytes }
+/// for each chunk: z start − end of the chunk before, u8 halvings * 2 + whether it is coded,
+///                 for each page { z start − end of the page before, z bytes }
 /// ```
 /// `v` is a varint and `z` a zigzag varint. The page before the first ends at the start of the chunk.
 pub(crate) fn pack_footer(footer: &ParquetMetaData) -> Option<Vec<u8>> {
@@ -75,9 +82,9 @@ pub(crate) fn pack_footer(footer: &ParquetMetaData) -> Option<Vec<u8>> {
     let mut end = 0;
     for chunk in Layout::new(footer)?.chunks {
         varint::put_zigzag(&mut out, chunk.start - end);
-        out.push(chunk.is_coded.into());
+        out.push(chunk.halvings << 1 | u8::from(chunk.is_coded));
         end = chunk.start;
-        for (distance, bytes) in chunk.pages {
+        for &(distance, bytes) in &chunk.pages {
             // An absent page has no position.
             let start = if bytes == 0 { end } else { chunk.start + i64::from(distance) };
             varint::put_zigzag(&mut out, start - end);
@@ -95,8 +102,8 @@ pub(crate) fn unpack_footer(mut rest: &[u8]) -> Option<(ParquetMetaData, Layout)
     let (mut chunks, mut end) = (Vec::new(), 0i64);
     while !rest.is_empty() {
         let start = end.checked_add(varint::get_zigzag(&mut rest)?).filter(|start| *start >= 0)?;
-        let mut chunk =
-            ChunkPages { start, pages: Default::default(), is_coded: varint::byte(&mut rest)? != 0 };
+        let flags = varint::byte(&mut rest)?;
+        let mut chunk = ChunkPages::empty(start, flags >> 1, flags & 1 != 0)?;
         end = start;
         for page in &mut chunk.pages {
             let page_start = end.checked_add(varint::get_zigzag(&mut rest)?).filter(|at| *at >= start)?;
@@ -127,13 +134,23 @@ impl ChunkPages {
             }),
             None => chunk.page_encoding_stats_mask().is_some_and(|all| all.is_only(Encoding::RLE_DICTIONARY)),
         };
-        let mut out = Self { start, pages: Default::default(), is_coded };
+        let rows = locations.get(1).map_or(PAGE_ROWS, |second| second.first_row_index as usize);
+        let mut out = Self::empty(start, PAGE_ROWS.checked_div(rows)?.checked_ilog2()? as u8, is_coded)?;
         for page in locations {
             let distance = page.offset.checked_sub(start)?.try_into().ok()?;
-            *out.pages.get_mut(page.first_row_index as usize / PAGE_ROWS)? =
-                (distance, page.compressed_page_size);
+            *out.pages.get_mut(page.first_row_index as usize / rows)? = (distance, page.compressed_page_size);
         }
         Some(out)
+    }
+
+    fn empty(start: i64, halvings: u8, is_coded: bool) -> Option<Self> {
+        let pages = || std::iter::repeat_n((0, 0), (GROUP_PAGES as usize) << halvings).collect();
+        (halvings <= HALVINGS_MAX).then(|| Self { start, pages: pages(), halvings, is_coded })
+    }
+
+    /// The numbers of the pages that make up a bitmask of pages of [`PAGE_ROWS`].
+    pub fn numbers(&self, pages: u8) -> impl Iterator<Item = usize> {
+        (0..self.pages.len()).filter(move |page| pages & 1 << (page >> self.halvings) != 0)
     }
 
     /// Returns the location of the dictionary page, if any.
@@ -143,7 +160,7 @@ impl ChunkPages {
 
     /// Returns the location of a data page, if it exists.
     pub fn page(&self, page: usize) -> Option<PageLocation> {
-        self.location(*self.pages.get(page)?, page * PAGE_ROWS)
+        self.location(*self.pages.get(page)?, page * (PAGE_ROWS >> self.halvings))
     }
 
     fn location(&self, (distance, bytes): (i32, i32), row: usize) -> Option<PageLocation> {

@@ -21,6 +21,7 @@ use crate::{
     sidecar::{self, HEADER_BYTES, Outline, RunTable},
     table::{DISTINCT_KEY, FIXED, FOLDED_KEY},
     template::Piece,
+    words::WordIndex,
 };
 
 /// The checksums, page layout, streams, templates and sidecar outline of a log block.
@@ -98,7 +99,8 @@ impl OpenedLines {
         // Shared by all readers of the block.
         let memory = layout.memory()
             + outline.templates.iter().map(|t| size_of_val(t) + t.pages.len() * 4).sum::<usize>()
-            + outline.words.text.len();
+            + outline.word_indexes.iter().flatten().map(WordIndex::memory).sum::<usize>()
+            + outline.words.memory();
         let streams = StreamTable::open(objects, &sums, streams, runs, stats)?;
         let texts = read_templates(objects.path(names::TEMPLATES).as_ref(), templates)?;
         let templates: Option<Vec<Template>> = texts.iter().map(Template::new).collect();

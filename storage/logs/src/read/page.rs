@@ -153,8 +153,10 @@ impl Typed {
                 Self::Ids(ids.iter().map(|id| id.data().first_chunk().copied().unwrap_or_default()).collect())
             }
             _ => {
-                let (mut ends, mut text) = (Vec::new(), Vec::new());
-                for value in decode::<ByteArrayType>(column, page)? {
+                let values = decode::<ByteArrayType>(column, page)?;
+                let bytes = values.iter().map(|value| value.len()).sum();
+                let (mut ends, mut text) = (Vec::with_capacity(values.len()), Vec::with_capacity(bytes));
+                for value in values {
                     text.extend_from_slice(value.data());
                     ends.push(text.len() as u32);
                 }

@@ -47,6 +47,8 @@ pub struct LogRows {
     columns: Vec<Column>,
     /// Flags the deleted or filtered rows. Empty if there are none.
     gone: Arc<Vec<bool>>,
+    /// Whether a word index has chosen the rows, so that their templates say nothing about the search.
+    is_matched: bool,
 }
 
 impl LogCandidates {
@@ -76,6 +78,7 @@ impl LogRows {
             dt: Column::default(),
             columns: Vec::new(),
             gone: Arc::default(),
+            is_matched: false,
         }
     }
 
@@ -192,6 +195,36 @@ impl LogRows {
         self.gone = Arc::new(gone);
     }
 
+    /// Drops all rows but those that a search has found.
+    pub(super) fn only_matching(self, rows: &[Range<u32>]) -> Self {
+        let mut gone = vec![true; self.total];
+        for span in rows.iter().map(|span| span.start as usize..span.end as usize) {
+            match self.gone.get(span.clone()) {
+                Some(deleted) => gone[span].copy_from_slice(deleted),
+                None => gone[span].fill(false),
+            }
+        }
+        Self { gone: Arc::new(gone), is_matched: true, ..self }
+    }
+
+    /// Drops the rows of some templates whose text does not satisfy the search.
+    pub(super) fn keep_accepted(
+        &mut self,
+        rows: &[Range<u32>],
+        candidates: &LogCandidates,
+        templates: &[bool],
+    ) {
+        let mut line = String::new();
+        let is_rejected = |&i: &usize| {
+            self.template(i).is_some_and(|template| templates.get(template) == Some(&true)) && {
+                self.line(i, &mut line);
+                !candidates.accepts(&line)
+            }
+        };
+        let rejected = Vec::from_iter(rows.iter().flat_map(|span| self.positions(span)).filter(is_rejected));
+        self.leave_out(&rejected);
+    }
+
     /// Returns the rows in a range that were read and are not deleted.
     pub fn positions(&self, rows: &Range<u32>) -> impl Iterator<Item = usize> + use<> {
         let gone = self.gone.clone();
@@ -273,7 +306,10 @@ impl LogRows {
     /// Whether a row's line matches the search. `None` if its text must be checked.
     #[inline]
     pub fn matches(&self, i: usize, candidates: &LogCandidates) -> Option<bool> {
-        candidates.of_template(self.template(i)?)
+        match self.is_matched {
+            true => candidates.tell_all().then_some(true),
+            false => candidates.of_template(self.template(i)?),
+        }
     }
 
     /// Returns the columns that may contain a search string for the templates in `seen`, and whether timestamps may

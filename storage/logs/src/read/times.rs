@@ -50,7 +50,7 @@ impl LogBlockReader {
         let values = (0..self.opened.columns.len()).map(|column| (FIXED.len() + column, pages_with(column)));
         let wanted =
             Vec::from_iter([(DISTANCE, pages)].into_iter().chain(values).filter(|(_, pages)| *pages != 0));
-        let columns = self.load_each(group, &wanted, stats).await?;
+        let columns = self.load_each(group, rows, &wanted, stats).await?;
         read.take_columns(columns, &Vec::from_iter(wanted.iter().map(|(leaf, _)| *leaf)), rows, pages, count);
         Ok(())
     }

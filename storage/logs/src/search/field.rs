@@ -278,10 +278,15 @@ impl FieldCandidates {
         self.pages.of_group(group) != 0 || self.mentions.as_ref().is_some_and(|m| m.has_group(group))
     }
 
-    /// Returns an equivalent line search, if the value is not in any metadata and may be any substring of a line.
-    pub fn as_text(&self) -> Option<AnyText> {
-        let is_text = matches!(self.search.source, FieldSource::Text) && !self.may_be_metadata;
-        is_text.then(|| AnyText { texts: self.search.texts.clone(), ..AnyText::default() })
+    /// Returns a line search to use instead, if the value is not in any metadata, and no column is known to hold it.
+    pub fn as_text(&self, block: &LogBlockReader) -> Option<AnyText> {
+        let is_text = match self.search.source {
+            FieldSource::Metadata => false,
+            FieldSource::Pairs(_) => block.is_mostly_covered(),
+            FieldSource::Text => true,
+        };
+        (is_text && !self.may_be_metadata)
+            .then(|| AnyText { texts: self.search.texts.clone(), ..AnyText::default() })
     }
 
     /// Marks the columns that [`LogBlockReader::rows_with_field`] reads for a template.
@@ -337,6 +342,11 @@ impl LogBlockReader {
                 let (with_text, texts) = find_any(needles, self, lookup);
                 pages.unite(&with_text);
                 in_lines = texts.templates;
+                // That search leaves out the rows that a word index covers.
+                for group in (0..self.groups().len()).filter(|group| self.has_word_index(*group)) {
+                    pages.insert_group(group as u32);
+                    in_lines.clear();
+                }
             }
             (None, FieldSource::Metadata) => {}
             (None, _) => pages = PageSet::all(self.groups().len()),

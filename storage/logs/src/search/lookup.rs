@@ -33,7 +33,14 @@ impl LogBlockReader {
             ROWS_MANY.. => u64::MAX,
             _ => (rows.max(GROUP_ROWS) * ROW_BYTES) as u64,
         };
-        Self { lookup_bytes_max, ..self.clone() }
+        let indexed = self.groups().iter().zip(&self.opened.outline.word_indexes);
+        let wanted_groups = indexed.map(|(group, index)| {
+            index.is_some()
+                && group.min_ns <= range.1
+                && range.0 <= group.max_ns
+                && group.runs.iter().any(is_wanted)
+        });
+        Self { lookup_bytes_max, wanted_groups: wanted_groups.collect(), ..self.clone() }
     }
 }
 

@@ -1,0 +1,44 @@
+//! Counts the lines that a word index finds, without reading them.
+
+use sextant_storage_logs::{Deleted, Run};
+
+use super::{Runs, Stored};
+use crate::{LogError, scan::PartialVisitor};
+
+impl Stored {
+    /// Passes the numbers of matching lines to a visitor, if that is sufficient. Returns whether it was.
+    pub(super) async fn count_matches(
+        &self,
+        wanted: &Runs<'_>,
+        visitor: &mut impl PartialVisitor,
+    ) -> Result<bool, LogError> {
+        let is_enough = self.block.has_word_index(self.group)
+            && visitor.takes_matches()
+            && wanted.iter().all(|(run, _)| self.block.deleted(run) == Deleted::Nothing);
+        let Some(candidates) = self.candidates().filter(|c| is_enough && c.tell_all()) else {
+            return Ok(false);
+        };
+        let (range, stats) = (self.of.scan.range, &self.of.view.stats.read);
+        let spans = self.narrowed(wanted, range).await?;
+        let found = self.block.matching_rows(self.group, &spans.0, candidates, stats).await?;
+        let is_divided =
+            |run: &Run| visitor.needs_times(run, range) && found.range(run.span()).next().is_some();
+        let divided = Vec::from_iter(wanted.iter().filter(|(run, _)| is_divided(run)).cloned());
+        let times = self.times(&divided).await?;
+        for (run, labels) in wanted {
+            let rows = found.range_cardinality(run.span());
+            let counts = match &times {
+                _ if rows == 0 => continue,
+                Some(times) if visitor.needs_times(run, range) => {
+                    let times = found.range(run.span()).map(|row| times.timestamp(row as usize));
+                    let times = times.filter(|t| self.of.covers(*t));
+                    times.map(|t| Run { rows: 1, min_ns: t, max_ns: t, ..**run }).collect()
+                }
+                _ => vec![Run { rows: rows as u32, ..**run }],
+            };
+            visitor.matches(labels, &counts)?;
+            self.of.count_stored(rows, run.bytes, 0);
+        }
+        Ok(true)
+    }
+}
