@@ -136,7 +136,17 @@ impl LogView {
     /// Finds the units that may hold the lines of a log query. [`LinePages`] applies the interval between lines.
     #[compile_once]
     pub async fn scan_lines(&self, expr: &LogExpr, options: &LinesOptions) -> Result<LineScan, LogError> {
-        let all = PipelineOptions { unwrap: None, labels: LabelUse::All };
+        self.line_scan(expr, options, LabelUse::All).await
+    }
+
+    /// With [`LabelUse::Apart`], the found lines have their stream's labels and their metadata as they are stored.
+    pub(crate) async fn line_scan(
+        &self,
+        expr: &LogExpr,
+        options: &LinesOptions,
+        labels: LabelUse,
+    ) -> Result<LineScan, LogError> {
+        let all = PipelineOptions { unwrap: None, labels: labels.clone() };
         let memory = self.charge();
         let pipeline = Self::compiling(&memory, || Pipeline::new(&expr.stages, all.clone()))??;
         let required = Required::new(&expr.stages);
@@ -188,7 +198,7 @@ impl LogView {
             reads,
             units: Queue::in_order(units, self.source.threads.min(expected)),
             pipeline,
-            sieve: Self::compiling(&memory, || Sieve::new(&expr.stages))?,
+            sieve: Self::compiling(&memory, || Sieve::new(&expr.stages, &labels))?,
             keeps_all,
             kept,
             memory,
@@ -409,13 +419,14 @@ impl Visitor for Search<'_> {
         let Some(done) = self.worker.process(timestamp_ns, line, metadata) else { return Ok(()) };
         let own = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         let categorize = self.of.kept.options.categorize;
+        let is_apart = self.of.pipeline.is_apart();
         let labels = if categorize {
             let mut labels = sextant_model::LabelsBuilder::default();
             done.stream().for_each(|(name, value)| {
                 labels.set(name, value);
             });
             labels.build()
-        } else if done.labels_changed() {
+        } else if done.labels_changed() && !is_apart {
             Labels::from_trusted_bytes(done.labels())
         } else {
             self.stream.clone()
@@ -425,7 +436,11 @@ impl Visitor for Search<'_> {
             written: self.next,
             text: done.text.to_owned(),
             labels,
-            metadata: if categorize { done.structured_metadata().map(own).collect() } else { Vec::new() },
+            metadata: match (is_apart, categorize) {
+                (true, _) => metadata.iter().copied().map(own).collect(),
+                (false, true) => done.structured_metadata().map(own).collect(),
+                (false, false) => Vec::new(),
+            },
             parsed: if categorize { done.parsed().map(own).collect() } else { Vec::new() },
         };
         let found = &mut self.found;

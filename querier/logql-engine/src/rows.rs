@@ -3,14 +3,15 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use sextant_compile_once::compile_once;
-use sextant_model::Labels;
+use sextant_logql_pipeline::{Pipeline, STREAM_PREFIX};
+use sextant_model::{Labels, LabelsBuilder};
 use sextant_promql_eval::MemoryCharge;
 use sextant_shard::{LogBatch, ROW_ID};
 use sextant_storage::{BlockMeta, ReadOrder, ReadPlan};
 use sextant_storage_logs::{LogNeeds, LogRows, MetadataBuf};
 
 use crate::{
-    LogError, LogView, ScanStats,
+    FoundLine, LogError, LogView, ScanStats,
     scan::{Recent, Scan, Unit},
 };
 
@@ -30,6 +31,8 @@ pub struct LineRows {
     pub text: String,
     /// Where each text ends.
     pub ends: Vec<usize>,
+    /// The number of lines that each row stands for, if they come from [`Self::push_count`].
+    pub counts: Vec<i64>,
     /// The concatenated metadata names and values.
     pairs: String,
     /// For each pair, the offsets of the name's start, the value's start and the value's end.
@@ -59,6 +62,32 @@ impl LineRows {
             self.pair_bounds.push([from, from + name.len(), self.pairs.len()]);
         }
         self.pair_ends.push(self.pair_bounds.len());
+    }
+
+    /// Adds a line that a search has found.
+    pub fn push_found(&mut self, line: &FoundLine) {
+        if self.streams.last() != Some(&line.labels) {
+            self.begin(&line.labels);
+        }
+        let metadata = Vec::from_iter(line.metadata.iter().map(|(name, value)| (&**name, &**value)));
+        self.push(line.timestamp_ns, &line.text, &metadata);
+    }
+
+    /// Adds a row for a count of [`LogView::scan_counts`].
+    pub fn push_count(&mut self, series: &Labels, timestamp_ns: i64, count: u64) {
+        let (mut labels, mut metadata) = (LabelsBuilder::default(), Vec::new());
+        for (name, value) in series {
+            match name.strip_prefix(STREAM_PREFIX) {
+                Some(label) => _ = labels.set(label, value),
+                None => metadata.push((name, value)),
+            }
+        }
+        let labels = labels.build();
+        if self.streams.last() != Some(&labels) {
+            self.begin(&labels);
+        }
+        self.push(timestamp_ns, "", &metadata);
+        self.counts.push(count as i64);
     }
 
     /// Adds rows without a text or metadata.
@@ -99,7 +128,18 @@ pub struct RowScan {
     view: LogView,
     units: Vec<Unit>,
     shows_units: bool,
+    /// What is read of a row.
     needs: LogNeeds,
+    filter: Option<Arc<RowFilter>>,
+}
+
+/// Decides which rows a [`RowScan`] returns.
+pub(crate) struct RowFilter {
+    pub pipeline: Pipeline,
+    /// What is returned of a row. The pipeline may read more.
+    pub shown: LogNeeds,
+    /// Covers the pipeline.
+    pub _memory: MemoryCharge,
 }
 
 impl LogView {
@@ -111,12 +151,22 @@ impl LogView {
     /// Finds the units that may hold matching rows. Metadata is read only if `metadata` is set.
     #[compile_once]
     pub async fn scan_rows(&self, scan: &Scan, metadata: bool) -> Result<RowScan, LogError> {
+        self.row_scan(scan, metadata, None).await
+    }
+
+    pub(crate) async fn row_scan(
+        &self,
+        scan: &Scan,
+        metadata: bool,
+        filter: Option<RowFilter>,
+    ) -> Result<RowScan, LogError> {
         let needs = LogNeeds { text: scan.text, metadata, ..LogNeeds::default() };
         Ok(RowScan {
             view: self.clone(),
             units: self.units(scan).await?,
             shows_units: self.shows_units(scan),
             needs,
+            filter: filter.map(Arc::new),
         })
     }
 }
@@ -183,7 +233,8 @@ impl RowScan {
         };
         let streams = streams.into_iter().map(|(labels, rows)| (labels, rows.into())).collect();
         let (stats, memory) = (self.view.stats.clone(), self.view.results().memory().reserve(bytes)?);
-        Ok(Some(RowCursor { source, streams, needs: self.needs, stats, bytes, memory }))
+        let filter = self.filter.clone();
+        Ok(Some(RowCursor { source, streams, needs: self.needs, filter, stats, bytes, memory }))
     }
 }
 
@@ -197,6 +248,7 @@ pub struct RowCursor {
     source: Source,
     streams: VecDeque<(Labels, VecDeque<u32>)>,
     needs: LogNeeds,
+    filter: Option<Arc<RowFilter>>,
     stats: Arc<ScanStats>,
     /// Size of the source.
     bytes: usize,
@@ -225,19 +277,25 @@ impl RowCursor {
     pub fn read(&mut self, rows_max: usize, bytes_max: usize) -> Result<Option<LineRows>, LogError> {
         let (mut out, mut line, mut metadata) = (LineRows::default(), String::new(), MetadataBuf::default());
         let has_room = |out: &LineRows| out.stream.len() < rows_max && out.bytes() < bytes_max;
+        let mut worker = self.filter.as_ref().map(|filter| filter.pipeline.worker());
+        let shown = self.filter.as_ref().map_or(self.needs, |filter| filter.shown);
+        let has_only_times = worker.is_none() && !self.needs.text && !self.needs.metadata;
         while has_room(&out)
             && let Some((labels, rows)) = self.streams.front_mut()
         {
             out.begin(labels);
-            if let (Source::Stored(stored), false) = (&self.source, self.needs.text || self.needs.metadata) {
+            if let (Source::Stored(stored), true) = (&self.source, has_only_times) {
                 let fitting = (bytes_max - out.bytes()).div_ceil(ROW_BYTES + labels.as_bytes().len());
                 let count = rows.len().min(rows_max - out.stream.len()).min(fitting);
                 out.push_times(rows.drain(..count).map(|row| stored.timestamp(row as usize)));
             }
+            if let Some(worker) = &mut worker {
+                worker.begin_stream(labels);
+            }
             while has_room(&out)
                 && let Some(row) = rows.pop_front()
             {
-                match &self.source {
+                let (timestamp_ns, text, pairs): (_, _, Vec<_>) = match &self.source {
                     Source::Stored(rows) => {
                         if self.needs.text {
                             rows.line(row as usize, &mut line);
@@ -245,17 +303,17 @@ impl RowCursor {
                         if self.needs.metadata {
                             rows.metadata(row as usize, &mut metadata);
                         }
-                        out.push(rows.timestamp(row as usize), &line, &metadata.pairs().collect::<Vec<_>>());
+                        (rows.timestamp(row as usize), line.as_str(), metadata.pairs().collect())
                     }
                     Source::Recent(batch) => {
                         let pairs = self.needs.metadata.then(|| batch.metadata(row)).into_iter().flatten();
-                        let pairs: Vec<_> = pairs.filter(|(name, _)| *name != ROW_ID).collect();
-                        out.push(
-                            batch.timestamp(row),
-                            if self.needs.text { batch.line(row) } else { "" },
-                            &pairs,
-                        );
+                        let text = if self.needs.text { batch.line(row) } else { "" };
+                        (batch.timestamp(row), text, pairs.filter(|(name, _)| *name != ROW_ID).collect())
                     }
+                };
+                if worker.as_mut().is_none_or(|worker| worker.process(timestamp_ns, text, &pairs).is_some()) {
+                    let text = if shown.text { text } else { "" };
+                    out.push(timestamp_ns, text, if shown.metadata { &pairs[..] } else { &[] });
                 }
             }
             if rows.is_empty() {

@@ -104,6 +104,13 @@ impl SampleScan {
     /// the leaf's result.
     #[compile_once]
     pub async fn add_up(&self) -> Result<Accumulator, LogError> {
+        self.add_up_to(usize::MAX).await
+    }
+
+    /// Like [`Self::add_up`], but stops after the unit with which [`Accumulator::table_memory`] reaches `bytes_max`. Another call
+    /// continues, if the guard of [`Self::open`] is still held.
+    #[compile_once]
+    pub async fn add_up_to(&self, bytes_max: usize) -> Result<Accumulator, LogError> {
         let Compiled { leaf, pipeline, rest } = &*self.compiled;
         let sums = leaf.accumulator().with_memory(self.view.charge())?;
         let Some(units) = self.units().await? else { return Ok(sums) };
@@ -124,6 +131,9 @@ impl SampleScan {
         for (step, unit) in units.take() {
             reads.step(step).run(unit.visit_partial(&mut adding)).await?;
             adding.sums.reserve()?;
+            if adding.sums.table_memory() >= bytes_max {
+                break;
+            }
             if adding.alike.memory() > cache_max || cache.grow_to(adding.alike.memory()).is_err() {
                 adding.alike = Alike::default();
             }

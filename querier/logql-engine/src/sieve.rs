@@ -26,7 +26,7 @@ impl Sieve {
     pub const ROWS_MIN: usize = 64;
 
     /// Builds a prefilter for the label filters that can be evaluated on columns. Returns `None` if there are none.
-    pub fn new(stages: &[Stage]) -> Option<Self> {
+    pub fn new(stages: &[Stage], labels: &LabelUse) -> Option<Self> {
         // The scan applies line filters.
         let stages = stages.iter().filter(|stage| !matches!(stage, Stage::LineFilter(_)));
         let needs_line = |s: &Stage| {
@@ -34,7 +34,9 @@ impl Sieve {
         };
         let stages: Vec<Stage> = stages.take_while(|stage| !needs_line(stage)).cloned().collect();
         let last = stages.iter().rposition(|stage| matches!(stage, Stage::LabelFilter(_)))?;
-        let options = PipelineOptions { unwrap: None, labels: LabelUse::Only(Vec::new()) };
+        let labels =
+            if let LabelUse::Apart { .. } = labels { labels.clone() } else { LabelUse::Only(Vec::new()) };
+        let options = PipelineOptions { unwrap: None, labels };
         let mut pipeline = Pipeline::without_text(&stages[..=last], options).ok()?;
         pipeline.enter_all_objects();
         pipeline.looks_at(&[]).map(|_| Self { pipeline, known: Mutex::default() })

@@ -97,7 +97,7 @@ impl LogView {
             let shards = &self.source.shards;
             let (recent, flushed) =
                 self.each_shard(view, &select, |shard, select| shards.log_streams(shard, select)).await?;
-            recent.iter().for_each(|s| add_names(&mut names, &s.labels));
+            add_names(&mut names, recent.iter().map(|s| &s.labels));
             if let Some(flushed) = flushed {
                 let mut later = self.clone();
                 later.tenants = vec![flushed];
@@ -114,9 +114,29 @@ impl LogView {
         let mut blocks = self.open_blocks(&[], self.tenants.iter().map(|view| (view, range)).collect());
         while let Some((view, (block, _memory))) = blocks.try_next().await? {
             let streams = block.streams().iter().filter(|s| view.selects(&[], &s.labels));
-            streams.for_each(|s| add_names(&mut names, &s.labels));
+            add_names(&mut names, streams.map(|s| &s.labels));
         }
         Ok(names)
+    }
+
+    /// Whether the newest block in an inclusive range of nanoseconds has all these labels, for any one tenant.
+    #[compile_once]
+    pub async fn newest_block_has(
+        &self,
+        names: &BTreeSet<String>,
+        range: (i64, i64),
+    ) -> Result<bool, LogError> {
+        for view in &self.tenants {
+            let Some(meta) = view.blocks(&[], range).pop() else { continue };
+            let (block, _memory) = self.open_block(view, meta, &[]).await?;
+            let has = |name: &String| {
+                block.streams().iter().any(|s| s.labels.get(name).is_some() && view.selects(&[], &s.labels))
+            };
+            if names.iter().all(has) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether some block overlaps none of the ranges.
@@ -126,10 +146,20 @@ impl LogView {
     }
 }
 
-fn add_names(names: &mut BTreeSet<String>, labels: &Labels) {
-    for (name, _) in labels {
-        if !names.contains(name) {
-            names.insert(name.to_owned());
+fn add_names<'a>(names: &mut BTreeSet<String>, streams: impl Iterator<Item = &'a Labels>) {
+    // Most streams have the same names as the one before.
+    let mut last = Vec::new();
+    for labels in streams {
+        let own = || labels.iter_bytes().map(|(name, _)| name);
+        if own().eq(last.iter().copied()) {
+            continue;
+        }
+        last.clear();
+        last.extend(own());
+        for (name, _) in labels {
+            if !names.contains(name) {
+                names.insert(name.to_owned());
+            }
         }
     }
 }

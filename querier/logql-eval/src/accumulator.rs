@@ -112,12 +112,17 @@ impl Accumulator {
     }
 
     fn reserve_with(&self, more: usize) -> Result<(), EvalError> {
+        self.charge.grow_to(((self.table_memory() + more) / 2 * 3).next_multiple_of(CHARGE_STEP))
+    }
+
+    /// Nearly all of [`Self::memory`], in constant time.
+    pub fn table_memory(&self) -> usize {
         let states = with_states!(
             &self.states,
             grid => grid.table_memory(),
             rows => size_of_val(&rows[..]) + self.samples * size_of::<Sample>()
         );
-        self.charge.grow_to(((self.series.memory() + states + more) / 2 * 3).next_multiple_of(CHARGE_STEP))
+        self.series.memory() + states
     }
 
     /// Size in bytes of the result of [`Self::finish`], which has a cell for every series and step.

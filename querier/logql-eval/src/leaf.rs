@@ -2,8 +2,13 @@
 
 use sextant_logql::{LogExpr, RangeAggregation, Unwrap};
 use sextant_logql_pipeline::LabelUse;
+use sextant_promql_eval::Steps;
 
-use crate::{accumulator::Work, function::Function};
+use crate::{
+    accumulator::Work,
+    function::Function,
+    windows::{Buckets, Windows},
+};
 
 /// One aggregation over the windows of a query. Equal aggregations share a leaf. Planning a query with the same options
 /// yields the same leaves in the same order on any machine.
@@ -41,11 +46,33 @@ impl Leaf {
         }
     }
 
+    /// A leaf that counts the lines in an inclusive range of nanoseconds, for [`into_counts`](crate::Accumulator::into_counts). Only
+    /// memory limits its series. Returns `None` unless the buckets [fit](Buckets::fit).
+    pub fn counts(
+        log: LogExpr,
+        labels: LabelUse,
+        range: (i64, i64),
+        buckets: Option<Buckets>,
+    ) -> Option<Self> {
+        let work = Work {
+            function: Function::Count,
+            windows: Windows::of_buckets(range, buckets)?,
+            steps: Steps::instant(0),
+            max_series: usize::MAX,
+            max_samples: usize::MAX,
+        };
+        let (from_ns, to_ns) = (range.0.saturating_sub(1), range.1);
+        Some(Self { log, unwrap: None, labels, needs_text: false, from_ns, to_ns, grouped: true, work })
+    }
+
     /// Returns a human-readable description of the aggregation and its lines.
     pub fn describe(&self) -> String {
         let grouping = match &self.labels {
             LabelUse::All => String::new(),
             LabelUse::Only(names) => format!(" by ({})", names.join(", ")),
+            LabelUse::Apart { stream, metadata } => {
+                format!(" by ({})", [&stream[..], metadata].concat().join(", "))
+            }
             LabelUse::Except(names) => format!(" without ({})", names.join(", ")),
         };
         let unwrap = self.unwrap.as_ref().map_or_else(String::new, |unwrap| format!(" {unwrap}"));

@@ -26,3 +26,4 @@ pub use accumulator::{Accumulator, LeafResult, SeriesSlot};
 pub use leaf::Leaf;
 pub use options::EvalOptions;
 pub use plan::{Plan, plan};
+pub use windows::Buckets;

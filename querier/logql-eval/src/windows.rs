@@ -6,6 +6,25 @@
 
 use std::ops::Range;
 
+/// Intervals are numbered with 32 bits.
+const BUCKETS_MAX: u64 = 4_000_000_000;
+
+/// Adjacent periods of equal length. Each includes its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Buckets {
+    /// The length.
+    pub stride_ns: i64,
+    /// The start of any one of them.
+    pub origin_ns: i64,
+}
+
+impl Buckets {
+    /// Whether the buckets of an inclusive range are few enough to be counted.
+    pub fn fit(self, range: (i64, i64)) -> bool {
+        Windows::of_buckets(range, Some(self)).is_some()
+    }
+}
+
 /// The windows of all evaluation times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Windows {
@@ -46,6 +65,29 @@ impl Windows {
         Some(Self { from_ns, to_ns, range, step, count, lag, rest, beginnings })
     }
 
+    /// Creates a window for each bucket in an inclusive range, or else one for all of it. A bucket that starts before
+    /// the least timestamp is left out. Returns `None` if there are too many.
+    pub fn of_buckets((first, last): (i64, i64), buckets: Option<Buckets>) -> Option<Self> {
+        let (from_ns, step) = match buckets {
+            None => (first.saturating_sub(1), u64::MAX),
+            Some(Buckets { stride_ns, origin_ns }) => {
+                let step = u64::try_from(stride_ns).ok().filter(|step| *step > 0)?;
+                let (first, stride) = (i128::from(first), i128::from(step));
+                let from = first - (first - i128::from(origin_ns)).rem_euclid(stride) - 1;
+                (i64::try_from(from).or_else(|_| i64::try_from(from + stride)).ok()?, step)
+            }
+        };
+        let to_ns = last.max(from_ns);
+        let count = to_ns.abs_diff(from_ns).div_ceil(step).max(1);
+        let windows = Self { from_ns, to_ns, range: step, step, count, lag: 1, rest: 0, beginnings: 1 };
+        (count <= BUCKETS_MAX).then_some(windows)
+    }
+
+    /// The first timestamp in an interval of [`Self::of_buckets`].
+    pub fn bucket_start(&self, interval: u32) -> i64 {
+        self.from_ns.saturating_add_unsigned(self.step * u64::from(interval) + 1)
+    }
+
     /// The number of intervals: fewer than two per window.
     pub fn intervals(&self) -> usize {
         (self.beginnings + self.count - 1) as usize
@@ -57,7 +99,7 @@ impl Windows {
         if t <= self.from_ns || t > self.to_ns {
             return None;
         }
-        let after = (t - self.from_ns - 1) as u64;
+        let after = t.abs_diff(self.from_ns) - 1;
         let (steps, rest) = (after / self.step, after % self.step);
         let begun = (steps + 1).min(self.count);
         let ended = (steps + u64::from(rest >= self.rest)).saturating_sub(self.lag);
@@ -113,6 +155,21 @@ mod tests {
             }
             assert!(seen.iter().all(|seen| *seen), "an interval that no time is in: {step} {count} {range}");
         }
+    }
+
+    #[test]
+    fn buckets_cover_all_time() {
+        let (all, minutes) = ((i64::MIN, i64::MAX), Buckets { stride_ns: 60_000_000_000, origin_ns: 7 });
+        let windows = Windows::of_buckets(all, Some(minutes)).unwrap();
+        let start = |t| windows.bucket_start(windows.interval(t).unwrap());
+        assert_eq!(
+            [6, 7, 60_000_000_006, 60_000_000_007].map(start),
+            [-59_999_999_993, 7, 7, 60_000_000_007]
+        );
+        assert!(i64::MAX - start(i64::MAX) < minutes.stride_ns);
+        assert!(!Buckets { stride_ns: 1_000_000_000, ..minutes }.fit(all));
+        let whole = Windows::of_buckets(all, None).unwrap();
+        assert_eq!([i64::MIN + 1, i64::MAX].map(|t| whole.interval(t)), [Some(0); 2]);
     }
 
     #[test]

@@ -26,5 +26,5 @@ pub use error::PipelineError;
 pub use filter::SearchTerm;
 pub use parse::label_of_key;
 pub use parts::Looks;
-pub use pipeline::{LabelUse, Pipeline, PipelineOptions};
+pub use pipeline::{LabelUse, Pipeline, PipelineOptions, STREAM_PREFIX};
 pub use worker::{Processed, Worker};

@@ -18,7 +18,9 @@ impl Needs {
     pub(crate) fn of(labels: &LabelUse) -> Self {
         match labels {
             LabelUse::All => Self::all(),
-            LabelUse::Only(names) => Self::Only(names.iter().cloned().collect()),
+            LabelUse::Only(names) | LabelUse::Apart { metadata: names, .. } => {
+                Self::Only(names.iter().cloned().collect())
+            }
             LabelUse::Except(names) => Self::Except(names.iter().cloned().collect()),
         }
     }

@@ -148,9 +148,11 @@ impl Pipeline {
         (!self.stages.iter().any(depends)).then_some(name)
     }
 
-    /// Whether structured metadata with this name can affect the result.
+    /// Whether a stream label or structured metadata with this name can affect the result.
     pub fn looks_at_metadata(&self, name: &str) -> bool {
-        self.inputs.contains(name) || self.inputs.contains_extracted(name)
+        self.inputs.contains(name)
+            || self.inputs.contains_extracted(name)
+            || self.apart.iter().flatten().any(|label| label == name)
     }
 }
 

@@ -13,6 +13,9 @@ use crate::{
     worker::Worker,
 };
 
+/// Marks the stream's labels in a result of [`LabelUse::Apart`]. No metadata has such a name.
+pub const STREAM_PREFIX: &str = "stream.";
+
 /// The stages of a query, ready to run.
 #[derive(Debug)]
 pub struct Pipeline {
@@ -28,6 +31,8 @@ pub struct Pipeline {
     pub(crate) result: Needs,
     /// Stream and metadata labels that a stage or the caller reads.
     pub(crate) inputs: Needs,
+    /// The stream labels of [`LabelUse::Apart`].
+    pub(crate) apart: Option<Vec<String>>,
     pub(crate) rewrites: u32,
     reads_text: bool,
     keeps_errors: bool,
@@ -51,6 +56,13 @@ pub enum LabelUse {
     Only(Vec<String>),
     /// All but these, as in `sum without (a, b)`.
     Except(Vec<String>),
+    /// For SQL, where a label and metadata of the same name are different columns. Stages see only the metadata.
+    Apart {
+        /// The stream labels in the result, where their names follow [`STREAM_PREFIX`].
+        stream: Vec<String>,
+        /// The metadata in the result.
+        metadata: Vec<String>,
+    },
 }
 
 impl Pipeline {
@@ -67,7 +79,7 @@ impl Pipeline {
     }
 
     fn compile(stages: &[Syntax], options: PipelineOptions<'_>, text: bool) -> Result<Self, PipelineError> {
-        let result = Needs::of(&options.labels);
+        let mut result = Needs::of(&options.labels);
         let mut compiler = Compiler::new(result.clone(), text);
         let unwrap = options.unwrap.map(|unwrap| compiler.unwrap(unwrap)).transpose()?;
         let mut compiled = Vec::with_capacity(stages.len());
@@ -79,6 +91,13 @@ impl Pipeline {
             first.push(tests);
         }
         compiled.reverse();
+        let apart = match &options.labels {
+            LabelUse::Apart { stream, .. } => Some(stream.clone()),
+            _ => None,
+        };
+        for name in apart.iter().flatten() {
+            result.insert(&format!("{STREAM_PREFIX}{name}"));
+        }
         Ok(Self {
             first,
             required: RequiredLabel::of(stages),
@@ -87,6 +106,7 @@ impl Pipeline {
             keeps_errors: compiler.names_error && options.labels != LabelUse::All,
             result,
             inputs: compiler.inputs(),
+            apart,
             rewrites: compiler.rewrites,
             names: compiler.names,
             reads_text: compiler.reads_text,
@@ -98,11 +118,17 @@ impl Pipeline {
         self.reads_text
     }
 
+    /// Whether it was compiled for [`LabelUse::Apart`].
+    pub fn is_apart(&self) -> bool {
+        self.apart.is_some()
+    }
+
     /// Whether structured metadata can affect the result for a stream's lines. `stream_has` tests for stream labels,
     /// which take precedence over metadata.
     pub fn needs_metadata(&self, stream_has: &dyn Fn(&str) -> bool) -> bool {
         match &self.inputs {
             Needs::Except(_) => true,
+            Needs::Only(names) if self.is_apart() => !names.is_empty(),
             Needs::Only(names) => names.iter().any(|name| !stream_has(name) || name.ends_with(EXTRACTED)),
         }
     }

@@ -1,13 +1,14 @@
 //! Runs a pipeline on one thread, line by line.
 
-use sextant_model::{LabelIter, Labels};
+use sextant_model::{LabelIter, Labels, LabelsBuilder};
 
 use crate::{
     error::kind,
     filter::LineTests,
     labels::{LineLabels, Origin},
+    needs::Needs,
     parse::{Cursor, Keys, Naming},
-    pipeline::Pipeline,
+    pipeline::{Pipeline, STREAM_PREFIX},
     required::RequiredLabel,
     stage::Stage,
     text::{Buffers, Line, Source, Span},
@@ -58,6 +59,8 @@ impl<'p> Worker<'p> {
 
     /// Sets the stream for the following lines. Call it before the first line and whenever the stream changes.
     pub fn begin_stream(&mut self, labels: &Labels) {
+        let shown = self.pipeline.apart.as_ref().map(|names| prefixed(labels, names));
+        let labels = shown.as_ref().unwrap_or(labels);
         self.labels.begin_stream(labels, &mut self.buffers);
         self.required.clear();
         self.required.extend(self.pipeline.required.iter().filter(|label| !label.is_of(labels)));
@@ -101,6 +104,18 @@ impl<'p> Worker<'p> {
     }
 
     fn take_metadata(&mut self, metadata: &[(&str, &str)]) {
+        // SQL has no errors per line, so the limits on the other names must not apply.
+        if let (true, Needs::Only(names)) = (self.pipeline.is_apart(), &self.pipeline.inputs) {
+            for name in names {
+                if let Some(i) = metadata.iter().position(|(own, _)| *own == name.as_str()) {
+                    let value =
+                        Span { source: Source::Metadata(i as u32), start: 0, end: metadata[i].1.len() };
+                    let id = self.labels.intern(name);
+                    self.labels.add_metadata(id, value);
+                }
+            }
+            return;
+        }
         self.metadata.begin(&self.labels);
         let mut cursor = Cursor::start();
         for (i, (name, value)) in metadata.iter().enumerate() {
@@ -115,6 +130,17 @@ impl<'p> Worker<'p> {
             }
         }
     }
+}
+
+/// The labels with these names, each after [`STREAM_PREFIX`].
+fn prefixed(labels: &Labels, names: &[String]) -> Labels {
+    let mut shown = LabelsBuilder::default();
+    for name in names {
+        if let Some(value) = labels.get(name) {
+            shown.set(&format!("{STREAM_PREFIX}{name}"), value);
+        }
+    }
+    shown.build()
 }
 
 impl<'w> Processed<'w> {

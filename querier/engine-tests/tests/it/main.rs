@@ -9,6 +9,7 @@ mod lazy;
 mod limits;
 mod log_plans;
 mod log_scripts;
+mod log_sql;
 mod repairs;
 mod result_cache;
 mod rollups;

@@ -6,6 +6,8 @@
 //!
 //! An unknown label is not missed if an alias, an enclosing query or a joined table has its name. Such a draft means
 //! something else. So the final plan gets the labels of all blocks if the draft reads such an outer name, loses a scan or fails.
+//!
+//! Most statements over `logs` depend only on the columns that they name. Their draft is final as soon as those are known.
 
 mod ranges;
 
@@ -29,6 +31,7 @@ pub(super) use self::ranges::outer_names;
 use super::{
     Attempt, SqlPlan, SqlRunner, SqlSession,
     guard::statement::{Parameters, Shape},
+    logs::LogColumns,
 };
 use crate::{
     dataset::Dataset,
@@ -105,6 +108,11 @@ impl SqlRunner {
         let (sources, names, is_partial) = Default::default();
         let mut planning =
             Planning { runner: self, tenants, shape, config, attempt, plan, sources, names, is_partial };
+        if planning.knows_all_columns()
+            && let Ok(plan) = planning.once(&planning.names).boxed().await
+        {
+            return Ok(plan);
+        }
         for signal in [METRICS, LOGS] {
             if shape.names_any(TABLES[signal]) {
                 planning.discover(signal, &[]).boxed().await?;
@@ -113,7 +121,8 @@ impl SqlRunner {
         let before = (planning.names.clone(), planning.is_partial);
         let (draft, guesses) = planning.guessing().boxed().await;
         let has_guessed = !guesses.is_empty();
-        if !before.1.contains(&true) && !shape.reads_catalog() {
+        let is_final = draft.is_ok() && !has_guessed && planning.knows_all_columns();
+        if is_final || !before.1.contains(&true) && !shape.reads_catalog() {
             return draft;
         }
         let ranges = match draft.as_ref().map(|draft| ranges::of(draft, shape)) {
@@ -122,6 +131,9 @@ impl SqlRunner {
             _ if has_guessed || shape.has_wildcard || shape.has_other_scope => ranges::everything(shape),
             _ => return draft,
         };
+        if draft.is_ok() && planning.are_recent_labels(&guesses, &ranges[LOGS]).boxed().await {
+            return draft;
+        }
         for signal in [METRICS, LOGS] {
             if !ranges[signal].is_empty() {
                 planning.discover(signal, &ranges[signal]).boxed().await?;
@@ -137,6 +149,30 @@ impl SqlRunner {
 }
 
 impl Planning<'_, '_> {
+    /// The names that are not yet known to be columns of `logs`. `None` if the statement depends on more than its names.
+    fn unknown_columns(&self) -> Option<BTreeSet<String>> {
+        let names = self.shape.columns_of("logs")?.iter();
+        Some(
+            names
+                .filter(|name| !LogColumns::is_fixed(name) && !self.names[LOGS].contains(*name))
+                .cloned()
+                .collect(),
+        )
+    }
+
+    fn knows_all_columns(&self) -> bool {
+        self.unknown_columns().is_some_and(|unknown| unknown.is_empty())
+    }
+
+    /// Whether all unknown columns were guessed, and the newest block of the statement's range has those labels.
+    async fn are_recent_labels(&self, guesses: &Guesses, ranges: &[Range]) -> bool {
+        let (Some(Source::Logs(view)), [range]) = (&self.sources[LOGS], ranges) else { return false };
+        let guessed = BTreeSet::from_iter(guesses.keys().map(|column| column.name.clone()));
+        // After an error, the search of all blocks tries again.
+        self.unknown_columns().as_ref() == Some(&guessed)
+            && view.newest_block_has(&guessed, *range).await.unwrap_or(false)
+    }
+
     /// Adds a signal's labels in the heads and in the blocks that overlap the ranges.
     async fn discover(&mut self, signal: usize, ranges: &[Range]) -> Result<(), QueryError> {
         // A statement that is only described has no other retries.

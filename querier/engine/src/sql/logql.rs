@@ -13,14 +13,14 @@ use datafusion::{
 };
 use futures::{StreamExt, stream};
 use sextant_logql::{Expr as LogqlExpr, LogExpr, SampleExpr, parse_expr};
-use sextant_logql_engine::{Direction, FoundLine, LineRows, LinesOptions};
+use sextant_logql_engine::{Direction, FoundLine, LinesOptions};
 use sextant_logql_eval::EvalOptions;
 use sextant_model::{ScopedTenant, SeriesSet};
 use sextant_promql_eval::{CancelFlag, MemoryCharge, QueryKind};
 
 use super::{
     function::{Arguments, series_rows},
-    logs::{BATCH, Column, LogColumns, to_batch},
+    logs::{LogColumns, in_batches, to_batch},
     tables::{TableColumns, TableKind},
 };
 use crate::{
@@ -225,9 +225,9 @@ impl LogqlTable {
                         format!("logql() returns at most {LINES_MAX} lines; query the logs table for more");
                     return Err(QueryError::Limit(text).into());
                 }
-                let (columns, schema) = self.lines.project(projection)?;
+                let columns = self.lines.project(projection)?;
                 let lines = found.streams.into_iter().flat_map(|(_, lines)| lines).collect();
-                Ok(StreamExec::plan(Arc::new(Found { lines, columns, schema, _scope: scope }), Vec::new()))
+                Ok(StreamExec::plan(Arc::new(Found { lines, columns, _scope: scope }), Vec::new()))
             }
         }
     }
@@ -236,8 +236,7 @@ impl LogqlTable {
 /// The result of a log query, converted to rows one batch at a time.
 struct Found {
     lines: Vec<FoundLine>,
-    columns: Vec<Column>,
-    schema: SchemaRef,
+    columns: LogColumns,
     _scope: LogScope,
 }
 
@@ -253,25 +252,12 @@ impl StreamOperator for Found {
     }
 
     fn schema(&self) -> SchemaRef {
-        self.schema.clone()
+        self.columns.schema.clone()
     }
 
     fn run(self: Arc<Self>, _: usize, _: Inputs, _: Arc<TaskContext>) -> Batches {
-        let mut next = 0;
-        let batches = std::iter::from_fn(move || {
-            let mut rows = LineRows::default();
-            while rows.stream.len() < BATCH.0
-                && rows.bytes() < BATCH.1
-                && let Some(line) = self.lines.get(next)
-            {
-                if rows.streams.last() != Some(&line.labels) {
-                    rows.begin(&line.labels);
-                }
-                rows.push(line.timestamp_ns, &line.text, &[]);
-                next += 1;
-            }
-            (!rows.stream.is_empty()).then(|| to_batch(&rows, &self.columns, &self.schema))
-        });
-        stream::iter(batches).boxed()
+        let columns = self.columns.clone();
+        let rows = in_batches(0..self.lines.len(), move |rows, line| rows.push_found(&self.lines[line]));
+        stream::iter(rows.map(move |rows| to_batch(&rows, &columns))).boxed()
     }
 }

@@ -6,13 +6,15 @@ use datafusion::{common::Result, physical_plan::ExecutionPlan};
 use datafusion_distributed::{
     DesiredTaskCountEvent, DesiredTaskCountEventResponse, ScaleUpLeafNodeEvent, ScaleUpLeafNodeEventResponse,
 };
-use prost::Message;
-use sextant_logql_engine::{Direction, Scan, Slice};
-use sextant_storage_logs::{AnyText, FieldSearch, FieldSource};
+use prost::{Message, Oneof};
+use sextant_logql::{LabelFilter, LineFilter, LineFilterOp, LineTerm, Stage};
+use sextant_logql_engine::{Direction, LineSelection, Slice};
+use sextant_logql_eval::Buckets;
+use sextant_storage_logs::AnyText;
 
 use super::{
     LogTableScan,
-    logs::{LogColumns, LogData},
+    logs::{Column, LogColumns, LogData, Output, metadata_stage},
     series_task::MatcherText,
 };
 use crate::{
@@ -31,24 +33,77 @@ pub struct RowsTask {
     slices: u32,
     #[prost(uint32, tag = "4")]
     partitions: u32,
-    #[prost(string, repeated, tag = "5")]
-    label_names: Vec<String>,
-    #[prost(uint32, repeated, tag = "6")]
-    projection: Vec<u32>,
-    #[prost(message, repeated, tag = "7")]
+    #[prost(message, repeated, tag = "5")]
+    columns: Vec<NamedColumn>,
+    #[prost(message, repeated, tag = "6")]
     matchers: Vec<MatcherText>,
-    #[prost(sint64, tag = "8")]
+    #[prost(sint64, tag = "7")]
     start_ns: i64,
-    #[prost(sint64, tag = "9")]
+    #[prost(sint64, tag = "8")]
     end_ns: i64,
+    #[prost(message, repeated, tag = "9")]
+    line_filters: Vec<Terms>,
     #[prost(message, repeated, tag = "10")]
-    contains: Vec<Texts>,
-    /// Alternating names and values.
-    #[prost(string, repeated, tag = "11")]
-    metadata: Vec<String>,
-    #[prost(uint64, optional, tag = "12")]
-    limit: Option<u64>,
+    metadata: Vec<MatcherText>,
+    #[prost(message, repeated, tag = "11")]
+    hints: Vec<Texts>,
+    /// `None` is all rows.
+    #[prost(oneof = "TaskOutput", tags = "12, 13, 14, 15, 16")]
+    output: Option<TaskOutput>,
 }
+
+/// An [`Output`].
+#[derive(Clone, PartialEq, Oneof)]
+enum TaskOutput {
+    #[prost(uint64, tag = "12")]
+    Any(u64),
+    #[prost(uint64, tag = "13")]
+    Oldest(u64),
+    #[prost(uint64, tag = "14")]
+    Newest(u64),
+    #[prost(message, tag = "15")]
+    Counts(()),
+    #[prost(message, tag = "16")]
+    CountsByTime(TaskBuckets),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TaskBuckets {
+    #[prost(sint64, tag = "1")]
+    stride_ns: i64,
+    #[prost(sint64, tag = "2")]
+    origin_ns: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct NamedColumn {
+    #[prost(string, tag = "1")]
+    name: String,
+    /// A position in [`column_kinds`].
+    #[prost(uint32, tag = "2")]
+    kind: u32,
+    /// The name of the label or entry.
+    #[prost(string, tag = "3")]
+    key: String,
+}
+
+fn column_kinds(key: &str) -> [Column; 7] {
+    use Column::*;
+    [Time, Line, Labels, Metadata, Label(key.to_owned()), Entry(key.to_owned()), Count]
+}
+
+/// A [`LineFilter`].
+#[derive(Clone, PartialEq, Message)]
+struct Terms {
+    /// A position in [`LINE_OPS`].
+    #[prost(uint32, tag = "1")]
+    op: u32,
+    #[prost(string, repeated, tag = "2")]
+    texts: Vec<String>,
+}
+
+const LINE_OPS: [LineFilterOp; 4] =
+    [LineFilterOp::Contains, LineFilterOp::NotContains, LineFilterOp::Matches, LineFilterOp::NotMatches];
 
 /// An [`AnyText`].
 #[derive(Clone, PartialEq, Message)]
@@ -61,46 +116,120 @@ struct Texts {
     is_unwanted: bool,
 }
 
+impl NamedColumn {
+    fn of(name: &str, column: &Column) -> Option<Self> {
+        let key = if let Column::Label(key) | Column::Entry(key) = column { key.as_str() } else { "" };
+        let kind = column_kinds(key).iter().position(|kind| kind == column)? as u32;
+        Some(Self { name: name.to_owned(), kind, key: key.to_owned() })
+    }
+
+    fn column(self) -> Option<(String, Column)> {
+        Some((self.name, column_kinds(&self.key).into_iter().nth(self.kind as usize)?))
+    }
+}
+
+impl Terms {
+    fn of(filter: &LineFilter) -> Option<Self> {
+        let text = |term: &LineTerm| if let LineTerm::Text(text) = term { Some(text.clone()) } else { None };
+        let op = LINE_OPS.iter().position(|op| *op == filter.op)? as u32;
+        Some(Self { op, texts: filter.terms.iter().map(text).collect::<Option<_>>()? })
+    }
+
+    fn stage(self) -> Option<Stage> {
+        let terms = self.texts.into_iter().map(LineTerm::Text).collect();
+        Some(Stage::LineFilter(LineFilter { op: *LINE_OPS.get(self.op as usize)?, terms }))
+    }
+}
+
+impl TaskOutput {
+    fn of(output: Output) -> Option<Self> {
+        Some(match output {
+            Output::Rows { limit } => Self::Any(limit? as u64),
+            Output::First(limit, Direction::Forward) => Self::Oldest(limit as u64),
+            Output::First(limit, Direction::Backward) => Self::Newest(limit as u64),
+            Output::Counts(None) => Self::Counts(()),
+            Output::Counts(Some(Buckets { stride_ns, origin_ns })) => {
+                Self::CountsByTime(TaskBuckets { stride_ns, origin_ns })
+            }
+        })
+    }
+
+    fn output(self) -> Output {
+        match self {
+            Self::Any(limit) => Output::Rows { limit: Some(limit as usize) },
+            Self::Oldest(limit) => Output::First(limit as usize, Direction::Forward),
+            Self::Newest(limit) => Output::First(limit as usize, Direction::Backward),
+            Self::Counts(()) => Output::Counts(None),
+            Self::CountsByTime(TaskBuckets { stride_ns, origin_ns }) => {
+                Output::Counts(Some(Buckets { stride_ns, origin_ns }))
+            }
+        }
+    }
+}
+
 impl RowsTask {
     /// Serializes a scan of a slice. Returns `None` for a scan of the local querier's own view.
     pub fn of(table: &LogTableScan) -> Option<Self> {
-        let (LogData::Remote(views, slice), scan) = (&table.data, &table.scan) else { return None };
+        let (LogData::Remote(views, slice), lines) = (&table.data, &table.selection) else { return None };
+        let (mut line_filters, mut metadata) = (Vec::new(), Vec::new());
+        for stage in &lines.stages {
+            match stage {
+                Stage::LineFilter(filter) => line_filters.push(Terms::of(filter)?),
+                Stage::LabelFilter(LabelFilter::Matches(matcher)) => metadata.push(MatcherText::of(matcher)),
+                _ => return None,
+            }
+        }
+        let columns = table.columns.schema.fields().iter().zip(&table.columns.columns);
         let texts = |AnyText { texts, ignores_case, is_unwanted }| Texts { texts, ignores_case, is_unwanted };
         Some(Self {
             views: views.clone(),
             slice: slice.index as u32,
             slices: slice.count as u32,
             partitions: table.partitions as u32,
-            label_names: table.all_columns.label_names().map(str::to_owned).collect(),
-            projection: table.projection.iter().map(|&index| index as u32).collect(),
-            matchers: scan.matchers.iter().map(MatcherText::of).collect(),
-            start_ns: scan.range.0,
-            end_ns: scan.range.1,
-            contains: scan.contains.iter().cloned().map(texts).collect(),
-            metadata: scan.fields.iter().flat_map(|f| [f.name().to_owned(), f.value().to_owned()]).collect(),
-            limit: scan.first.map(|(limit, _)| limit as u64),
+            columns: columns
+                .map(|(field, column)| NamedColumn::of(field.name(), column))
+                .collect::<Option<_>>()?,
+            matchers: lines.matchers.iter().map(MatcherText::of).collect(),
+            start_ns: lines.range.0,
+            end_ns: lines.range.1,
+            line_filters,
+            metadata,
+            hints: lines.hints.iter().cloned().map(texts).collect(),
+            output: TaskOutput::of(table.output),
         })
     }
 
     /// Deserializes the scan.
     pub fn into_scan(self) -> Result<LogTableScan> {
-        let matchers = self.matchers.iter().map(MatcherText::matcher).collect::<Result<_, QueryError>>()?;
-        let texts = |Texts { texts, ignores_case, is_unwanted }| AnyText { texts, ignores_case, is_unwanted };
-        let field = |[name, value]: &[String; 2]| FieldSearch::new(name, value, FieldSource::Metadata);
-        let scan = Scan {
-            contains: self.contains.into_iter().map(texts).collect(),
-            fields: self.metadata.as_chunks().0.iter().filter_map(field).map(Arc::new).collect(),
-            first: self.limit.map(|limit| (usize::try_from(limit).unwrap_or(usize::MAX), Direction::Forward)),
-            ..Scan::new(matchers, (self.start_ns, self.end_ns))
+        let unknown =
+            || QueryError::Worker("unknown column or filter: the queriers run different releases".to_owned());
+        let matchers = |all: &[MatcherText]| {
+            all.iter().map(MatcherText::matcher).collect::<Result<Vec<_>, QueryError>>()
         };
+        let mut stages = self
+            .line_filters
+            .into_iter()
+            .map(Terms::stage)
+            .collect::<Option<Vec<_>>>()
+            .ok_or_else(unknown)?;
+        stages.extend(matchers(&self.metadata)?.into_iter().map(metadata_stage));
+        let texts = |Texts { texts, ignores_case, is_unwanted }| AnyText { texts, ignores_case, is_unwanted };
+        let selection = LineSelection {
+            matchers: matchers(&self.matchers)?,
+            range: (self.start_ns, self.end_ns),
+            stages,
+            hints: self.hints.into_iter().map(texts).collect(),
+        };
+        let columns =
+            self.columns.into_iter().map(NamedColumn::column).collect::<Option<_>>().ok_or_else(unknown)?;
         let slice = Slice { index: self.slice as usize, count: self.slices as usize };
-        LogTableScan::new(
+        Ok(LogTableScan::new(
             LogData::Remote(self.views, slice),
-            scan,
-            LogColumns::new(&self.label_names.into_iter().collect()),
-            self.projection.into_iter().map(|index| index as usize).collect(),
+            selection,
+            LogColumns::named(columns),
+            self.output.map_or(Output::Rows { limit: None }, TaskOutput::output),
             self.partitions as usize,
-        )
+        ))
     }
 }
 
@@ -117,8 +246,8 @@ pub fn scale_up(event: ScaleUpLeafNodeEvent<'_>) -> Option<Result<ScaleUpLeafNod
     let views = Views::new(&Sharing::of(event.session_config)?.engine, view.versions());
     let variant = |index| -> Result<Arc<dyn ExecutionPlan>> {
         let data = LogData::Remote(views.clone(), Slice { index, count: event.task_count });
-        let (columns, projection) = (scan.all_columns.clone(), scan.projection.clone());
-        Ok(LogTableScan::new(data, scan.scan.clone(), columns, projection, scan.partitions)?.plan())
+        let (selection, columns) = (scan.selection.clone(), scan.columns.clone());
+        Ok(LogTableScan::new(data, selection, columns, scan.output, scan.partitions).plan())
     };
     Some(leaf_of_tasks(&event, variant))
 }

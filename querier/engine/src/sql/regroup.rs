@@ -21,7 +21,7 @@ pub(super) struct Regroup {
     pub is_restart: bool,
 }
 
-fn call(expr: &Expr) -> Option<&AggregateFunction> {
+pub(super) fn call(expr: &Expr) -> Option<&AggregateFunction> {
     match expr {
         Expr::Alias(alias) => call(&alias.expr),
         Expr::AggregateFunction(call) => Some(call),
@@ -33,16 +33,20 @@ fn is_distinct_count(call: &AggregateFunction) -> bool {
     call.func.name() == "count" && call.params.distinct && call.params.args.len() == 1
 }
 
-fn column(name: &str) -> Expr {
+pub(super) fn column(name: &str) -> Expr {
     Expr::Column(Column::new_unqualified(name))
 }
 
-fn name(index: usize) -> String {
+pub(super) fn name(index: usize) -> String {
     format!("$column{index}")
 }
 
 /// Selects expressions as the columns of `aggregate`.
-fn named_as(plan: LogicalPlanBuilder, outputs: Vec<Expr>, aggregate: &Aggregate) -> Result<LogicalPlan> {
+pub(super) fn named_as(
+    plan: LogicalPlanBuilder,
+    outputs: Vec<Expr>,
+    aggregate: &Aggregate,
+) -> Result<LogicalPlan> {
     let names = outputs.into_iter().zip(aggregate.schema.columns());
     plan.project(names.map(|(output, name)| output.alias_qualified(name.relation, name.name)))?.build()
 }

@@ -20,11 +20,11 @@ use crate::{
 /// A serialized Sextant operator.
 #[derive(Clone, PartialEq, Message)]
 struct Operator {
-    #[prost(oneof = "Kind", tags = "1, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Kind", tags = "1, 3, 4, 5, 7, 8, 9, 10, 11")]
     kind: Option<Kind>,
 }
 
-/// Tag 2 is reserved.
+/// Tags 2 and 6 are reserved.
 #[derive(Clone, PartialEq, Oneof)]
 enum Kind {
     #[prost(message, tag = "1")]
@@ -35,8 +35,6 @@ enum Kind {
     Table(TableTask),
     #[prost(message, tag = "5")]
     Scan(ScanTask),
-    #[prost(message, tag = "6")]
-    Rows(RowsTask),
     #[prost(message, tag = "7")]
     Search(SearchTask),
     #[prost(message, tag = "8")]
@@ -45,6 +43,8 @@ enum Kind {
     Traces(TracesTask),
     #[prost(message, tag = "10")]
     Unordered(()),
+    #[prost(message, tag = "11")]
+    Rows(RowsTask),
 }
 
 /// The codec for the operators that queriers send each other.

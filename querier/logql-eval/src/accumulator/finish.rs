@@ -1,5 +1,6 @@
 //! Computes a value for each window from the interval states.
 
+use sextant_model::Labels;
 use sextant_promql_eval::{EvalError, Row, StepBlock};
 
 use super::{Accumulator, States, Work};
@@ -31,6 +32,18 @@ impl Values {
 }
 
 impl Accumulator {
+    /// The result of [`Leaf::counts`](crate::Leaf::counts): a series, the start of a bucket and the number of lines, unless
+    /// that is 0. The memory stays charged until the iterator is dropped.
+    pub fn into_counts(self) -> impl Iterator<Item = (Labels, i64, u64)> + Send {
+        let Self { work, series, states, charge, .. } = self;
+        series.into_labels().into_iter().enumerate().flat_map(move |(row, labels)| {
+            let _held = &charge;
+            let States::Tally(grid) = &states else { return Vec::new() };
+            let cells = grid.cells(row);
+            cells.map(|(at, tally)| (labels.clone(), work.windows.bucket_start(at), tally.0 as u64)).collect()
+        })
+    }
+
     /// Computes the result after all lines have been added.
     pub fn finish(self) -> Result<LeafResult, EvalError> {
         self.check_samples()?;

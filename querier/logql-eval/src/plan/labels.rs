@@ -32,12 +32,12 @@ pub(super) fn of_groups(grouping: Option<&Grouping>) -> LabelUse {
 
 /// The union of the labels that two readers need.
 pub(super) fn both(a: &LabelUse, b: &LabelUse) -> LabelUse {
-    use LabelUse::{All, Except, Only};
+    use LabelUse::{All, Apart, Except, Only};
     let keep = |labels: &[String], keep: &dyn Fn(&String) -> bool| {
         labels.iter().filter(|l| keep(l)).cloned().collect()
     };
     match (a, b) {
-        (All, _) | (_, All) => All,
+        (All | Apart { .. }, _) | (_, All | Apart { .. }) => All,
         (Only(a), Only(b)) => Only(listed(&[a.as_slice(), b].concat())),
         (Except(a), Except(b)) => Except(keep(a, &|l| b.contains(l))),
         (Except(except), Only(only)) | (Only(only), Except(except)) => {
@@ -54,7 +54,7 @@ mod tests {
     fn both_readers_find_their_labels() {
         let names = |text: &str| text.chars().map(String::from).collect::<Vec<_>>();
         let kept = |labels: &LabelUse, name: &String| match labels {
-            LabelUse::All => true,
+            LabelUse::All | LabelUse::Apart { .. } => true,
             LabelUse::Only(only) => only.contains(name),
             LabelUse::Except(except) => !except.contains(name),
         };

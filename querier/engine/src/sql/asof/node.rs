@@ -198,10 +198,7 @@ impl QueryPlanner for Planner {
         plan: &'b LogicalPlan,
         session: &'c dyn Session,
     ) -> Planning<'f, Arc<dyn ExecutionPlan>> {
-        static PLANNER: LazyLock<DefaultPhysicalPlanner> =
-            LazyLock::new(|| DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Planner)]));
-        crate::sql::named_metrics::note(plan);
-        PLANNER.create_physical_plan(plan, session)
+        Self::plan(plan, session)
     }
 }
 
@@ -220,6 +217,18 @@ impl ExtensionPlanner for Planner {
 }
 
 impl Planner {
+    fn plan<'f>(plan: &'f LogicalPlan, session: &'f dyn Session) -> Planning<'f, Arc<dyn ExecutionPlan>> {
+        static PLANNER: LazyLock<DefaultPhysicalPlanner> =
+            LazyLock::new(|| DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Planner)]));
+        crate::sql::named_metrics::note(plan);
+        let plan =
+            crate::sql::logs::push_into_scans(plan, crate::memory::of_session(session.config()).limit());
+        Box::pin(async move {
+            let plan = plan?;
+            PLANNER.create_physical_plan(&plan, session).await
+        })
+    }
+
     fn plan_join(
         planner: &dyn PhysicalPlanner,
         node: &dyn datafusion::logical_expr::UserDefinedLogicalNode,

@@ -1,13 +1,13 @@
 //! Measures a parsed statement as it will be after expansion, and finds what it reads.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     ops::ControlFlow,
 };
 
 use datafusion::logical_expr::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, GroupByExpr, ObjectName, Query, Select, SelectItem, SetExpr,
-    SetQuantifier, Statement, TableFactor, Value, ValueWithSpan, Visit, Visitor, WindowType,
+    BinaryOperator, DataType, Expr, GroupByExpr, Ident, ObjectName, OrderByKind, Query, Select, SelectItem,
+    SetExpr, SetQuantifier, Statement, TableFactor, Value, ValueWithSpan, Visit, Visitor, WindowType,
 };
 use sextant_querier_sql::walk::{visit, visit_expressions};
 
@@ -69,6 +69,8 @@ pub struct Shape {
     pub(in crate::sql) has_other_scope: bool,
     /// Whether a set operation has `BY NAME`, which pads a column that one side lacks.
     pub(in crate::sql) has_padded_columns: bool,
+    /// The names that may mean a column of a table.
+    column_names: BTreeSet<String>,
     tables: BTreeSet<String>,
     reads_catalog: bool,
 }
@@ -95,6 +97,12 @@ impl Shape {
         tables.iter().any(|table| self.tables.contains(*table))
     }
 
+    /// If the statement reads only this table, and depends only on the columns that it names: those names.
+    pub(in crate::sql) fn columns_of(&self, table: &str) -> Option<&BTreeSet<String>> {
+        let is_alone = self.joined == 1 && self.tables.iter().eq([table]);
+        (is_alone && !self.has_wildcard && !self.reads_catalog).then_some(&self.column_names)
+    }
+
     /// Whether the statement may list tables or their columns.
     pub fn reads_catalog(&self) -> bool {
         self.reads_catalog
@@ -119,6 +127,8 @@ struct Scope {
     pending_ctes: HashMap<*const Query, String>,
     ctes: HashMap<String, Size>,
     pending_items: HashMap<*const Expr, Vec<String>>,
+    /// The keys of `ORDER BY`, where an alias precedes a column of its name.
+    sort_keys: HashSet<*const Expr>,
     /// Select items by alias and by position.
     items: HashMap<String, Size>,
     /// The length of `open` at the query's clauses.
@@ -221,7 +231,11 @@ impl Measure {
         let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
         let pending_ctes =
             ctes.map(|cte| (&raw const *cte.query, cte.alias.name.value.to_lowercase())).collect();
-        self.queries.push(Scope { pending_ctes, level: self.open.len(), ..Scope::default() });
+        let sort_keys = match query.order_by.as_ref().map(|order| &order.kind) {
+            Some(OrderByKind::Expressions(keys)) => keys.iter().map(|key| &raw const key.expr).collect(),
+            _ => HashSet::new(),
+        };
+        self.queries.push(Scope { pending_ctes, sort_keys, level: self.open.len(), ..Scope::default() });
         Ok(())
     }
 
@@ -285,7 +299,26 @@ impl Measure {
         }
     }
 
+    fn note_column_names(&mut self, expr: &Expr) {
+        let is_sort_key = |scope: &Scope| scope.sort_keys.contains(&(&raw const *expr));
+        let names = match expr {
+            Expr::Identifier(_)
+                if self.queries.last().is_some_and(is_sort_key) && self.named_item(expr).is_some() =>
+            {
+                return;
+            }
+            Expr::Identifier(name) => std::slice::from_ref(name),
+            Expr::CompoundIdentifier(names) => &names[..],
+            _ => return,
+        };
+        let normalized = |name: &Ident| {
+            if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
+        };
+        self.shape.column_names.extend(names.iter().map(normalized));
+    }
+
     fn leave_expr(&mut self, expr: &Expr) -> Result<(), TooComplex> {
+        self.note_column_names(expr);
         let mut own = self.named_item(expr).unwrap_or(Size { nodes: 1, ..Size::default() });
         match expr {
             Expr::Function(function) => {

@@ -1,75 +1,152 @@
-//! Derives scan conditions from a `WHERE` clause. Pushdown is inexact: DataFusion filters again.
+//! Translates the conditions of a `WHERE` clause into matchers, time bounds and LogQL stages.
+//!
+//! A missing label or entry of `metadata` is NULL in SQL and `""` to a matcher. An empty value is never stored.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
-use arrow_schema::{DataType, TimeUnit};
 use datafusion::{
     common::ScalarValue,
     logical_expr::{BinaryExpr, Expr, Operator},
 };
-use sextant_logql_engine::{Scan, texts_of_regex};
+use sextant_logql::{LabelFilter, LineFilter, LineFilterOp, LineTerm, Stage};
+use sextant_logql_engine::{LineSelection, texts_of_regex};
+use sextant_model::{MatchOp, Matcher};
 use sextant_storage_logs::{AnyText, FieldSearch, FieldSource};
 
-use super::{Column, LogColumns};
-use crate::{sql::filters::map_entry, table::equal_to};
+use super::{
+    Column, LogColumns,
+    texts::{Pattern, TextTest, WRITTEN_BYTES_MAX, text, uncast},
+};
+use crate::table::equal_to;
 
 /// Each value costs a search of every block.
 const JSON_VALUES_MAX: usize = 16;
 
-/// Pushes a filter's conditions on time, line text, JSON values and metadata into the scan.
-pub(super) fn narrow(scan: &mut Scan, columns: &LogColumns, filter: &Expr) {
-    let is_line = |e: &Expr| column(columns, e) == Some(&Column::Line);
-    scan.contains.extend(json_texts(columns, filter));
-    match filter {
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
-            narrow(scan, columns, left);
-            narrow(scan, columns, right);
+/// The exact equivalent of a condition.
+enum Condition {
+    /// See [`range`].
+    Time,
+    Stream(Vec<Matcher>),
+    Line(LineFilter),
+    Metadata(Vec<Matcher>),
+}
+
+/// Whether a scan applies a filter exactly.
+pub(super) fn is_exact(columns: &LogColumns, filter: &Expr) -> bool {
+    exact(columns, filter).is_some()
+}
+
+/// The lines that a scan with these filters returns. Filters that are not [exact](is_exact) may give hints.
+pub(super) fn selection(columns: &LogColumns, filters: &[Expr]) -> LineSelection {
+    let (mut matchers, mut stages, mut metadata, mut hints) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for filter in filters {
+        match exact(columns, filter) {
+            Some(Condition::Time) => {}
+            Some(Condition::Stream(own)) => matchers.extend(own),
+            Some(Condition::Line(own)) => stages.push(Stage::LineFilter(own)),
+            Some(Condition::Metadata(own)) => metadata.extend(own),
+            None => hints.extend(json_texts(columns, filter).into_iter().chain(regex_texts(columns, filter))),
         }
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
-            compare(scan, columns, left, *op, right);
-            op.swap().into_iter().for_each(|op| compare(scan, columns, right, op, left));
-        }
-        Expr::Between(b) if !b.negated => {
-            compare(scan, columns, &b.expr, Operator::GtEq, &b.low);
-            compare(scan, columns, &b.expr, Operator::LtEq, &b.high);
-        }
-        Expr::Like(l) if !l.negated && l.escape_char.is_none() && is_line(&l.expr) => {
-            let pattern = text(&l.pattern).filter(|pattern| !pattern.contains('\\')).unwrap_or("");
-            for part in pattern.split(['%', '_']).filter(|part| !part.is_empty()) {
-                match l.case_insensitive {
-                    true => {
-                        scan.contains.extend(texts_of_regex(&format!("(?i){}", regex_syntax::escape(part))))
-                    }
-                    false => scan.contains.push(part.into()),
-                }
-            }
-        }
-        Expr::ScalarFunction(call) => {
-            if let ("contains" | "starts_with" | "ends_with", [of, part]) = (call.name(), &call.args[..])
-                && is_line(of)
-            {
-                scan.contains.extend(text(part).map(AnyText::from));
-            }
-        }
-        _ => {}
+    }
+    stages.extend(metadata.into_iter().map(metadata_stage));
+    LineSelection { matchers, range: range(columns, filters), stages, hints }
+}
+
+pub(in crate::sql) fn metadata_stage(matcher: Matcher) -> Stage {
+    Stage::LabelFilter(LabelFilter::Matches(matcher))
+}
+
+/// The first and last time that filters allow.
+pub(super) fn range(columns: &LogColumns, filters: &[Expr]) -> (i64, i64) {
+    let bounds = filters.iter().filter_map(|filter| bounds(columns, filter));
+    bounds.fold((i64::MIN, i64::MAX), |(start, end), (first, last)| (start.max(first), end.min(last)))
+}
+
+fn exact(columns: &LogColumns, filter: &Expr) -> Option<Condition> {
+    if bounds(columns, filter).is_some() {
+        return Some(Condition::Time);
+    }
+    let (subject, test) = match filter {
+        Expr::IsNull(value) | Expr::IsNotNull(value) => (&**value, None),
+        _ => TextTest::of(filter).map(|test| (test.subject, Some(test)))?,
+    };
+    let matchers = |name: &str| match &test {
+        Some(test) => matchers(name, test),
+        None if matches!(filter, Expr::IsNull(_)) => Some(vec![Matcher::equal(name, "")]),
+        None => Some(vec![is_present(name)?]),
+    };
+    match columns.read_by(uncast(subject))? {
+        Column::Label(name) => matchers(&name).map(Condition::Stream),
+        Column::Entry(name) => matchers(&name).map(Condition::Metadata),
+        Column::Line => line_filter(test.as_ref()?).map(Condition::Line),
+        _ => None,
     }
 }
 
-fn compare(scan: &mut Scan, columns: &LogColumns, left: &Expr, op: Operator, right: &Expr) {
-    if let (Some(Column::Time), Expr::Literal(time, _)) = (column(columns, left), right) {
-        bound(&mut scan.range, op, time);
+fn bounds(columns: &LogColumns, filter: &Expr) -> Option<(i64, i64)> {
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else { return None };
+    let (time, op, value) =
+        if left.as_literal().is_some() { (right, op.swap()?, left) } else { (left, *op, right) };
+    let (Column::Time, &ScalarValue::TimestampNanosecond(Some(ns), _)) =
+        (columns.read_by(time)?, value.as_literal()?)
+    else {
+        return None;
+    };
+    match op {
+        Operator::Eq => Some((ns, ns)),
+        Operator::Gt => Some((ns.checked_add(1)?, i64::MAX)),
+        Operator::GtEq => Some((ns, i64::MAX)),
+        Operator::Lt => Some((i64::MIN, ns.checked_sub(1)?)),
+        Operator::LtEq => Some((i64::MIN, ns)),
+        _ => None,
     }
-    let Some(value) = text(right) else { return };
-    match (column(columns, left), map_entry(left), op) {
-        (Some(Column::Line), _, Operator::Eq) => scan.contains.push(value.into()),
-        (Some(Column::Line), _, Operator::RegexMatch) => scan.contains.extend(texts_of_regex(value)),
-        (Some(Column::Line), _, Operator::RegexIMatch) => {
-            scan.contains.extend(texts_of_regex(&format!("(?i){value}")))
-        }
-        (_, Some((map, name)), Operator::Eq) if columns.of(map) == Some(&Column::Metadata) => {
-            scan.fields.extend(FieldSearch::new(name, value, FieldSource::Metadata).map(Arc::new));
-        }
-        _ => {}
+}
+
+fn is_present(name: &str) -> Option<Matcher> {
+    Matcher::new(name, MatchOp::NotEqual, "").ok()
+}
+
+fn matchers(name: &str, test: &TextTest<'_>) -> Option<Vec<Matcher>> {
+    let (equal, regex) = if test.is_negated {
+        (MatchOp::NotEqual, MatchOp::NotRegex)
+    } else {
+        (MatchOp::Equal, MatchOp::Regex)
+    };
+    let matcher = match &test.any_of[..] {
+        [Pattern::Equal(value)] => Matcher::new(name, equal, *value),
+        all => Matcher::new(name, regex, Vec::from_iter(all.iter().map(Pattern::anchored)).join("|")),
+    };
+    let matcher = matcher.ok()?;
+    Some(if matcher.matches_empty() { vec![matcher, is_present(name)?] } else { vec![matcher] })
+}
+
+fn line_filter(test: &TextTest<'_>) -> Option<LineFilter> {
+    /// Each term is compiled and run by itself.
+    const TERMS_MAX: usize = 64;
+    let part =
+        |pattern: &Pattern<'_>| if let Pattern::Contains(part) = pattern { Some(part.clone()) } else { None };
+    let ((op, negated), texts) = match test.any_of.iter().map(part).collect::<Option<Vec<_>>>() {
+        Some(parts) => ((LineFilterOp::Contains, LineFilterOp::NotContains), parts),
+        None => (
+            (LineFilterOp::Matches, LineFilterOp::NotMatches),
+            test.any_of.iter().map(Pattern::regex).collect(),
+        ),
+    };
+    if texts.len() > TERMS_MAX || texts.iter().any(|text| text.len() > WRITTEN_BYTES_MAX) {
+        return None;
+    }
+    let terms = texts.into_iter().map(LineTerm::Text).collect();
+    Some(LineFilter { op: if test.is_negated { negated } else { op }, terms })
+}
+
+/// The strings that a regex without an equivalent requires of a line.
+fn regex_texts(columns: &LogColumns, filter: &Expr) -> Vec<AnyText> {
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else { return Vec::new() };
+    match (columns.read_by(uncast(left)), op, text(right)) {
+        (Some(Column::Line), Operator::RegexMatch, Some(regex)) => texts_of_regex(regex),
+        (Some(Column::Line), Operator::RegexIMatch, Some(regex)) => texts_of_regex(&format!("(?i){regex}")),
+        _ => Vec::new(),
     }
 }
 
@@ -79,11 +156,12 @@ fn is_json_of_line(columns: &LogColumns, expr: &Expr) -> bool {
         Expr::ScalarFunction(call) if ["json_get", "json_get_json"].contains(&call.name()) => {
             call.args.first().is_some_and(|json| is_json_of_line(columns, json))
         }
-        other => column(columns, other) == Some(&Column::Line),
+        other => columns.read_by(other) == Some(Column::Line),
     }
 }
 
 /// If a filter allows only some strings for a JSON value, a line has one of these: a string, or the start of an escape in it.
+/// LogQL's parser is no equivalent, because it finds values after a syntax error.
 fn json_texts(columns: &LogColumns, filter: &Expr) -> Option<AnyText> {
     let is_value = |expr: &Expr| {
         let Expr::ScalarFunction(call) = uncast(expr) else { return false };
@@ -95,31 +173,4 @@ fn json_texts(columns: &LogColumns, filter: &Expr) -> Option<AnyText> {
         texts.extend(FieldSearch::new("", value, FieldSource::Text)?.texts().iter().cloned());
     }
     Some(AnyText { texts: texts.into_iter().collect(), ..AnyText::default() })
-}
-
-fn uncast(expr: &Expr) -> &Expr {
-    match expr {
-        Expr::Cast(cast) if cast.field.data_type().is_string() => uncast(&cast.expr),
-        other => other,
-    }
-}
-
-fn column<'a>(columns: &'a LogColumns, expr: &Expr) -> Option<&'a Column> {
-    columns.of(&expr.try_as_col()?.name)
-}
-
-fn text(expr: &Expr) -> Option<&str> {
-    expr.as_literal()?.try_as_str()?
-}
-
-/// Narrows a range of nanoseconds. It may remain wider than the condition.
-fn bound(range: &mut (i64, i64), op: Operator, value: &ScalarValue) {
-    let nanoseconds = DataType::Timestamp(TimeUnit::Nanosecond, None);
-    let Ok(ScalarValue::TimestampNanosecond(Some(ns), _)) = value.cast_to(&nanoseconds) else { return };
-    if matches!(op, Operator::Eq | Operator::Gt | Operator::GtEq) {
-        range.0 = range.0.max(ns);
-    }
-    if matches!(op, Operator::Eq | Operator::Lt | Operator::LtEq) {
-        range.1 = range.1.min(ns);
-    }
 }

@@ -9,12 +9,13 @@ use arrow_array::RecordBatch;
 use arrow_schema::SchemaRef;
 use datafusion::{common::Result, execution::TaskContext, physical_plan::ExecutionPlan};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use sextant_logql_engine::{LogView, RowCursor, RowScan, Scan, Slice};
+use sextant_logql_engine::{LineSelection, LogView, RowCursor, RowScan, Scan, Slice};
+use sextant_model::Matcher;
 use sextant_storage::{ReadOrder, ReadPlan, ReadStep};
-use sextant_storage_logs::{FieldSearch, FieldSource};
+use sextant_storage_logs::{FieldSearch, FieldSource, LogNeeds};
 use tokio::sync::OnceCell;
 
-use super::{BATCH, Column, LogColumns, to_batch};
+use super::{BATCH, Column, LogColumns, Output, metadata_stage, outputs, to_batch};
 use crate::{
     distribute::{Runner, Views},
     error::QueryError,
@@ -26,6 +27,9 @@ const LOOKUPS_MAX: usize = 32;
 /// Shorter values are rarely selective.
 const ID_BYTES_MIN: usize = 16;
 
+/// An estimate of the counts by labels and time.
+const COUNTS: usize = 1000;
+
 /// Whose lines a scan reads.
 #[derive(Clone)]
 pub(crate) enum LogData {
@@ -36,9 +40,9 @@ pub(crate) enum LogData {
 #[derive(Clone)]
 pub(crate) struct LogTableScan {
     pub data: LogData,
-    pub scan: Scan,
-    pub all_columns: LogColumns,
-    pub projection: Vec<usize>,
+    pub selection: LineSelection,
+    pub columns: LogColumns,
+    pub output: Output,
     pub partitions: usize,
     /// Whether it is worth distributing.
     pub is_heavy: bool,
@@ -50,37 +54,30 @@ pub(crate) struct LogTableScan {
     joined: Arc<OnceLock<Arc<Self>>>,
     /// The wanted values of some metadata.
     metadata: Vec<(String, Arc<KeySet>)>,
-    columns: Vec<Column>,
-    schema: SchemaRef,
 }
 
 impl LogTableScan {
     /// Reads nothing yet.
     pub fn new(
         data: LogData,
-        mut scan: Scan,
-        all_columns: LogColumns,
-        projection: Vec<usize>,
+        selection: LineSelection,
+        columns: LogColumns,
+        output: Output,
         partitions: usize,
-    ) -> Result<Self> {
-        let (columns, schema) = all_columns.project(Some(&projection))?;
-        scan.text = columns.contains(&Column::Line);
-        let (rows, partitions) = (Arc::default(), partitions.max(1));
-        Ok(Self {
+    ) -> Self {
+        Self {
             data,
-            scan,
-            all_columns,
-            projection,
-            partitions,
+            selection,
+            columns,
+            output,
+            partitions: partitions.max(1),
             is_heavy: false,
-            rows,
+            rows: Arc::default(),
             reads: Arc::default(),
             hints: Hints::default(),
             joined: Arc::default(),
             metadata: Vec::new(),
-            columns,
-            schema,
-        })
+        }
     }
 
     pub fn plan(self) -> Arc<dyn ExecutionPlan> {
@@ -92,20 +89,35 @@ impl LogTableScan {
         plan.downcast_ref::<StreamExec>()?.operator()
     }
 
-    /// Finds the units, once for all partitions.
+    async fn view(&self, context: &TaskContext) -> Result<LogView, QueryError> {
+        let config = context.session_config();
+        match &self.data {
+            LogData::Here(view) => Ok(view.clone()),
+            LogData::Remote(views, slice) => {
+                views.lines(&Runner::engine_of(config)?, *slice, crate::memory::of_session(config)).await
+            }
+        }
+    }
+
+    fn has(&self, column: &Column) -> bool {
+        self.columns.columns.contains(column)
+    }
+
+    fn limit(&self) -> Option<usize> {
+        match self.output {
+            Output::Rows { limit } => limit,
+            Output::First(limit, _) => Some(limit),
+            Output::Counts(_) => None,
+        }
+    }
+
+    /// Finds the units of [`Output::Rows`], once for all partitions.
     pub(super) async fn open(&self, context: &TaskContext) -> Result<Arc<RowScan>, QueryError> {
         let find = async {
-            let config = context.session_config();
-            let view = match &self.data {
-                LogData::Here(view) => view.clone(),
-                LogData::Remote(views, slice) => {
-                    views
-                        .lines(&Runner::engine_of(config)?, *slice, crate::memory::of_session(config))
-                        .await?
-                }
-            };
-            let rows = view.scan_rows(&self.scan, self.columns.contains(&Column::Metadata)).await?;
-            Ok::<_, QueryError>(Arc::new(rows))
+            let (text, metadata) = (self.has(&Column::Line), self.has(&Column::Metadata));
+            let shown = LogNeeds { text, metadata, ..LogNeeds::default() };
+            let view = self.view(context).await?;
+            Ok::<_, QueryError>(Arc::new(view.scan_selected(&self.selection, shown, self.limit()).await?))
         };
         self.rows.get_or_try_init(|| find.boxed()).await.cloned()
     }
@@ -120,15 +132,15 @@ impl LogTableScan {
                 .iter()
                 .for_each(|(name, keys)| cursor.retain_metadata(name, &|key| keys.contains(key)));
         }
-        let rows_max = self.scan.first.map_or(BATCH.0, |(limit, _)| limit.clamp(1, BATCH.0));
+        let rows_max = self.limit().map_or(BATCH.0, |limit| limit.clamp(1, BATCH.0));
         let rows = std::iter::from_fn(move || cursor.as_mut()?.read(rows_max, BATCH.1).transpose());
-        rows.map(move |rows| to_batch(&rows?, &self.columns, &self.schema))
+        rows.map(move |rows| to_batch(&rows?, &self.columns))
     }
 
     /// The same scan with further conditions, before it is opened.
-    fn narrowed(&self, narrow: impl FnOnce(&mut Scan)) -> Self {
+    fn narrowed(&self, narrow: impl FnOnce(&mut LineSelection)) -> Self {
         let mut narrowed = Self { rows: Arc::default(), reads: Arc::default(), ..self.clone() };
-        narrow(&mut narrowed.scan);
+        narrow(&mut narrowed.selection);
         narrowed
     }
 
@@ -136,46 +148,61 @@ impl LogTableScan {
     fn with_join_keys(&self) -> Self {
         let mut scan = Self { joined: Arc::default(), ..self.clone() };
         for (target, keys) in self.hints.keys() {
-            match (&self.columns[target.column], &target.entry) {
+            match (&self.columns.columns[target.column], &target.entry) {
                 (Column::Label(label), None) | (Column::Labels, Some(label)) => {
                     if let Some(matcher) = matcher(label, &keys) {
                         scan = scan.narrowed(|scan| scan.matchers.push(matcher));
                     }
                 }
-                (Column::Metadata, Some(name)) => scan.metadata.push((name.clone(), keys)),
+                (Column::Entry(name), None) | (Column::Metadata, Some(name)) => {
+                    scan.metadata.push((name.clone(), keys))
+                }
                 _ => {}
             }
         }
         scan
     }
 
-    /// A search for each wanted value of some metadata, if those are a few ids.
-    fn lookups(&self) -> Option<Vec<FieldSearch>> {
+    /// A matcher for each wanted value of some metadata, if those are a few ids that the index can find.
+    fn lookups(&self) -> Option<Vec<Matcher>> {
         let (name, ids) = self.metadata.iter().min_by_key(|(_, ids)| ids.len())?;
-        if ids.len() > LOOKUPS_MAX || ids.iter().any(|id| id.len() < ID_BYTES_MIN) {
-            return None;
-        }
-        ids.iter().map(|id| FieldSearch::new(name, id, FieldSource::Metadata)).collect()
+        let is_id = |id: &String| {
+            id.len() >= ID_BYTES_MIN && FieldSearch::new(name, id, FieldSource::Metadata).is_some()
+        };
+        let are_few = ids.len() <= LOOKUPS_MAX && Column::entry(name).is_some() && ids.iter().all(is_id);
+        are_few.then(|| ids.iter().map(|id| Matcher::equal(name, id)).collect())
     }
 
-    /// A scan in one partition of exactly the lines with one value, so that no two lookups return the same line.
-    fn lookup(&self, search: FieldSearch) -> Arc<Self> {
-        let only = (search.name().to_owned(), Arc::new(KeySet::from_iter([search.value().to_owned()])));
-        let mut scan = Self { partitions: 1, ..self.narrowed(|scan| scan.fields.push(Arc::new(search))) };
-        scan.metadata.push(only);
-        Arc::new(scan)
+    /// A scan in one partition of the lines with one id.
+    fn lookup(&self, id: Matcher) -> Arc<Self> {
+        Arc::new(Self { partitions: 1, ..self.narrowed(|lines| lines.stages.push(metadata_stage(id))) })
     }
 
     fn start(self: Arc<Self>, partition: usize, context: Arc<TaskContext>) -> Batches {
         let batches = async move {
-            let rows = self.open(&context).await?;
-            Ok::<_, QueryError>(self.read(rows, partition))
+            let rows = match self.output {
+                Output::Rows { .. } => {
+                    let rows = self.open(&context).await?;
+                    return Ok::<_, QueryError>(self.read(rows, partition));
+                }
+                // These run their own tasks.
+                _ if partition > 0 => stream::empty().boxed(),
+                Output::First(limit, direction) => {
+                    let view = self.view(&context).await?;
+                    outputs::first(&view, &self.selection, limit, direction).boxed().await?
+                }
+                Output::Counts(buckets) => {
+                    let view = self.view(&context).await?;
+                    outputs::counts(&view, &self.selection, &self.columns.columns, buckets).boxed().await?
+                }
+            };
+            Ok(rows.map(move |rows| to_batch(&rows?, &self.columns)).boxed())
         };
         stream::once(batches).try_flatten().boxed()
     }
 
     fn read(self: Arc<Self>, rows: Arc<RowScan>, partition: usize) -> Batches {
-        let bound = self.hints.bound().filter(|(column, _)| self.columns[*column] == Column::Time);
+        let bound = self.hints.bound().filter(|(column, _)| self.columns.columns[*column] == Column::Time);
         let (all, mut order) = (rows.clone(), Vec::from_iter(0..rows.units()));
         if let Some((_, bound)) = &bound {
             order.sort_by_cached_key(|&unit| bound.rank(rows.span(unit)));
@@ -203,11 +230,18 @@ impl LogTableScan {
 
 impl fmt::Display for LogTableScan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<&str> = self.schema.fields().iter().map(|field| field.name().as_str()).collect();
-        write!(f, "{}, columns=[{}]", self.scan, names.join(", "))?;
+        let names: Vec<&str> =
+            self.columns.schema.fields().iter().map(|field| field.name().as_str()).collect();
+        let scan = Scan { text: self.has(&Column::Line), ..self.selection.scan() };
+        write!(f, "{scan}, filters={}, columns=[{}]", self.selection.stages.len(), names.join(", "))?;
+        match self.output {
+            Output::First(_, direction) => write!(f, ", first={direction:?}")?,
+            Output::Counts(Some(buckets)) => write!(f, ", bucket_ns={}", buckets.stride_ns)?,
+            _ => {}
+        }
         let units = self.rows.get().and_then(|rows| rows.shown_units());
         units.map_or(Ok(()), |units| write!(f, ", units={units}"))?;
-        self.scan.first.map_or(Ok(()), |(limit, _)| write!(f, ", limit={limit}"))
+        self.limit().map_or(Ok(()), |limit| write!(f, ", limit={limit}"))
     }
 }
 
@@ -217,7 +251,7 @@ impl StreamOperator for LogTableScan {
     }
 
     fn schema(&self) -> SchemaRef {
-        self.schema.clone()
+        self.columns.schema.clone()
     }
 
     fn partitions(&self) -> usize {
@@ -225,11 +259,15 @@ impl StreamOperator for LogTableScan {
     }
 
     fn rows(&self) -> Option<usize> {
-        let (LogData::Here(view), scan) = (&self.data, &self.scan) else { return None };
+        let (LogData::Here(view), scan) = (&self.data, &self.selection) else { return None };
         let stored = view.all_blocks().map(|block| estimate::within(block, block.samples, scan.range)).sum();
-        // The filter above the scan counts for one.
-        let conditions = (scan.matchers.len() + scan.contains.len() + scan.fields.len()).saturating_sub(1);
-        Some(estimate::rows(view.versions(), stored, conditions))
+        let rows = estimate::rows(view.versions(), stored, scan.matchers.len() + scan.stages.len());
+        let most = if matches!(self.output, Output::Counts(_)) && !self.columns.has_entries() {
+            Some(COUNTS)
+        } else {
+            self.limit()
+        };
+        Some(most.map_or(rows, |most| rows.min(most)))
     }
 
     fn run(self: Arc<Self>, partition: usize, _: Inputs, context: Arc<TaskContext>) -> Batches {
@@ -238,7 +276,7 @@ impl StreamOperator for LogTableScan {
             let scan = self.joined.get_or_init(|| Arc::new(self.with_join_keys())).clone();
             let Some(lookups) = scan.lookups() else { return scan.start(partition, context) };
             let own = lookups.into_iter().skip(partition).step_by(self.partitions);
-            stream::iter(own).flat_map(move |search| scan.lookup(search).start(0, context.clone())).boxed()
+            stream::iter(own).flat_map(move |id| scan.lookup(id).start(0, context.clone())).boxed()
         };
         batches.flatten_stream().boxed()
     }

@@ -1,0 +1,355 @@
+//! What SQL pushes into the scans of `logs` changes the cost of a statement, and never its result.
+
+use axum::http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use serde_json::{Map, Value, json};
+use sextant_model::{ScopedTenant, TenantId};
+use sextant_querier_engine::Querier;
+
+use crate::{
+    shared::sql_of,
+    stack::{Stack, counter, sharing},
+};
+
+const SECOND: i64 = 1_000_000_000;
+/// 2023-11-14T22:00:00Z.
+const START: i64 = 1_699_999_200 * SECOND;
+/// The same rows as `logs`. Nothing is pushed through a limit.
+const PLAIN: &str = "(SELECT * FROM logs LIMIT 100000000) logs";
+
+const WORDS: [&str; 14] = [
+    "paid",
+    "Paid",
+    "50%_off",
+    "50x off",
+    "a\\b",
+    "one\ntwo",
+    "\u{212a}elvin",
+    "kelvin",
+    "Ärger",
+    "ärger",
+    "a.c",
+    "abc",
+    "٤٢",
+    "42",
+];
+const VALUES: [&str; 7] = ["a", "b", "A", "a.b", "x\ny", "é", "500"];
+
+fn tenant(name: &str) -> ScopedTenant {
+    TenantId::new(name).unwrap().unrestricted()
+}
+
+async fn push(stack: &Stack, tenant: &ScopedTenant, streams: &[Value]) {
+    let body = json!({"streams": streams}).to_string();
+    let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+    let answer = stack.distributor.loki_push(tenant.into(), &headers, body.into()).await;
+    assert_eq!(answer.status, 204, "{answer:?}");
+}
+
+/// Each of the names, or not, with some value.
+fn pairs(rng: &mut StdRng, names: &[&str], values: &[&str]) -> Map<String, Value> {
+    let pair = |name: &&str| rng.random_bool(0.6).then(|| ((*name).to_owned(), json!(values.choose(rng))));
+    names.iter().filter_map(pair).collect()
+}
+
+/// Two tenants with lines in three blocks and the head, which all cover four hours and repeat some lines. No two have the same
+/// time. `pod` and `user` are both labels and metadata.
+async fn filled() -> Stack {
+    let stack = Stack::start(2).await;
+    for part in 0..4 {
+        stack.ingester.flush_now().await.unwrap();
+        for (number, name) in [(0, "a"), (1, "b")] {
+            let line = |rng: &mut StdRng, i: i64| {
+                let mut labels = pairs(rng, &["pod", "user"], &VALUES[..2]);
+                labels.insert("namespace".to_owned(), json!(["shop", "bank"].choose(rng)));
+                let (word, other) = (WORDS.choose(rng).unwrap(), WORDS.choose(rng).unwrap());
+                let text = match i % 4 {
+                    0 => json!({"n": i, "msg": word}).to_string(),
+                    1 => (*word).to_owned(),
+                    _ => format!("order {i} {word} and {other}"),
+                };
+                let metadata = pairs(rng, &["pod", "user", "status", "pod_extracted"], &VALUES);
+                let time = START + i * 12 * SECOND - number;
+                json!({"stream": labels, "values": [[time.to_string(), text, metadata]]})
+            };
+            let own = (0..1200).filter(|i| i / 4 % 4 == part || i % 50 == 0);
+            let lines = own.map(|i| line(&mut StdRng::seed_from_u64((2 * i + number) as u64), i));
+            push(&stack, &tenant(name), &Vec::from_iter(lines)).await;
+        }
+    }
+    stack
+}
+
+fn pick(rng: &mut StdRng, choices: &[&str]) -> String {
+    (*choices.choose(rng).unwrap()).to_owned()
+}
+
+fn field(rng: &mut StdRng) -> String {
+    let fields = [
+        "pod",
+        "namespace",
+        "labels['user']",
+        "labels['none']",
+        "labels['__tenant_id__']",
+        "metadata['pod']",
+        "metadata['user']",
+        "metadata['status']",
+        "metadata->>'status'",
+        "metadata['pod_extracted']",
+        "metadata['namespace']",
+    ];
+    pick(rng, &fields)
+}
+
+/// `@` is the subject.
+const OF_FIELDS: [&str; 22] = [
+    "@ = 'a'",
+    "@ = 'a.b'",
+    "@ = ''",
+    "@ <> 'a'",
+    "@ <> ''",
+    "@ IN ('a', 'shop')",
+    "@ IN ('a', 'A', 'é', '', '500')",
+    "@ NOT IN ('b', 'a.b')",
+    "@ NOT IN ('a', NULL)",
+    "@ IS NULL",
+    "@ IS NOT NULL",
+    "@ LIKE 'a%'",
+    "@ NOT LIKE '_'",
+    "@ LIKE 'x_y'",
+    "@ ILIKE 'É'",
+    "@ ~ '^\\w$'",
+    "@ !~ 'x.y|b'",
+    "@ ~* '^a'",
+    "(@ = 'b' OR @ LIKE '%.%')",
+    "(@ = 'b' OR @ IS NULL)",
+    "@ > 'a'",
+    "upper(@) = 'A'",
+];
+const OF_LINES: [&str; 32] = [
+    "@ LIKE '%paid%'",
+    "@ ILIKE '%PAID%'",
+    "@ NOT LIKE '%paid%'",
+    "@ NOT ILIKE '%paid%'",
+    "@ LIKE '%50\\%\\_off%'",
+    "@ LIKE '%50%_off%'",
+    "@ LIKE '%a\\\\b%'",
+    "@ LIKE '%one_two'",
+    "@ LIKE 'order%two%'",
+    "@ ILIKE '%kelvin%'",
+    "@ ILIKE '%ärger%'",
+    "@ LIKE '%a.c%'",
+    "@ LIKE '%b%'",
+    "@ = 'paid'",
+    "@ <> 'one\ntwo'",
+    "@ IN ('abc', 'a.c', '42', 'Paid')",
+    "@ ~ 'one.two'",
+    "@ ~ 'a.c'",
+    "@ ~ '^\\d+$'",
+    "@ !~ '\\s\\w+r$'",
+    "@ ~ '\\brger'",
+    "@ ~* 'PAID|kelvin'",
+    "@ !~* 'ärger|abc'",
+    "@ ~ '(?m)^two'",
+    "contains(@, '%_')",
+    "NOT contains(@, 'order')",
+    "starts_with(@, '50%')",
+    "ends_with(@, 'one')",
+    "(@ LIKE '%abc%' OR @ LIKE '%paid%')",
+    "(@ LIKE '%abc%' OR @ ILIKE 'paid')",
+    "@->>'msg' = 'Ärger'",
+    "length(@) < 6",
+];
+const OF_TIMES: [&str; 7] = [
+    "time >= '2023-11-14T23:00:00Z'",
+    "time > '2023-11-14T23:00:00Z'",
+    "time < '2023-11-15T01:00:00Z'",
+    "'2023-11-15T01:00:00Z' >= time",
+    "time BETWEEN '2023-11-14T22:10:12Z' AND '2023-11-15T00:30:24Z'",
+    "time = '2023-11-14T23:00:00Z'",
+    "time NOT BETWEEN '2023-11-14T23:00:00Z' AND '2023-11-15T00:00:00Z'",
+];
+const BUCKETS: [&str; 7] = [
+    "date_trunc('hour', time)",
+    "date_trunc('minute', time)",
+    "date_trunc('second', time)",
+    "date_trunc('month', time)",
+    "date_bin(INTERVAL '7 minutes', time)",
+    "date_bin(INTERVAL '1 hour', time, '2030-01-01T00:20:12Z')",
+    "date_trunc('day', time, 'Asia/Kathmandu')",
+];
+
+/// `$logs` is the table.
+fn statement(rng: &mut StdRng) -> String {
+    let mut conditions = vec!["true".to_owned()];
+    for _ in 0..rng.random_range(0..4) {
+        conditions.push(match rng.random_range(0..5) {
+            0 => pick(rng, &OF_TIMES),
+            1 | 2 => pick(rng, &OF_LINES).replace('@', "line"),
+            _ => pick(rng, &OF_FIELDS).replace('@', &field(rng)),
+        });
+    }
+    let from = format!("FROM $logs WHERE {}", conditions.join(" AND "));
+    let (one, other, bucket) = (field(rng), field(rng), pick(rng, &BUCKETS));
+    match rng.random_range(0..10) {
+        0 => format!("SELECT count(*) {from}"),
+        1 => format!("SELECT {one}, count(*) {from} GROUP BY 1"),
+        2 => format!("SELECT {bucket}, count(*) {from} GROUP BY 1"),
+        3 => format!(
+            "SELECT {bucket} b, {one} k, lower({other}) l, count(*) {from} GROUP BY 1, 2, 3 HAVING count(*) > 1"
+        ),
+        4 => format!(
+            "SELECT count({one}) a, count(*) FILTER (WHERE {other} = 'a') b, count(DISTINCT {other}) c, max({one}) d {from}"
+        ),
+        5 => format!("SELECT DISTINCT k FROM (SELECT {one} k {from})"),
+        6 => format!("SELECT time, line, labels, metadata {from} ORDER BY time DESC LIMIT 7"),
+        7 => format!("SELECT time t, {one} {from} ORDER BY t LIMIT 90 OFFSET 2"),
+        8 => format!("SELECT count(time) FROM (SELECT time {from} LIMIT 20)"),
+        _ => format!("SELECT time, {} {from}", pick(rng, &["pod", "line", "metadata"])),
+    }
+}
+
+async fn rows(querier: &Querier, tenants: &[ScopedTenant], sql: &str) -> Vec<String> {
+    let rows = sql_of(querier, tenants, sql).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
+    let mut rows = Vec::from_iter(rows.lines().map(str::to_owned));
+    if !sql.contains("ORDER BY") && !sql.starts_with("EXPLAIN") {
+        rows.sort_unstable();
+    }
+    rows
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pushdown_changes_no_result() {
+    let (stack, rng) = (filled().await, &mut StdRng::seed_from_u64(2));
+    let two = sharing(2, &stack.source, &stack.limits, &[]).await;
+    let scoped = tenant("a").with_scope("/shop".parse().unwrap());
+    let callers = [vec![tenant("a")], vec![tenant("a"), tenant("b")], vec![scoped]];
+    let of_lines = OF_LINES.map(|test| test.replace('@', "line"));
+    let of_fields = ["pod", "metadata['pod']"]
+        .into_iter()
+        .flat_map(|field| OF_FIELDS.map(|test| test.replace('@', field)));
+    let each =
+        of_lines.into_iter().chain(of_fields).map(|test| format!("SELECT count(*) FROM $logs WHERE {test}"));
+    let statements = Vec::from_iter(each.chain((0..240).map(|_| statement(rng))));
+    let mut wrong = Vec::new();
+    for (number, sql) in statements.iter().enumerate() {
+        let (tenants, querier) = (&callers[number % 3], if number % 4 == 0 { &two } else { &stack.querier });
+        let expected = rows(&stack.querier, tenants, &sql.replace("$logs", PLAIN)).await;
+        let found = rows(querier, tenants, &sql.replace("$logs", "logs")).await;
+        if found != expected {
+            let first = found.iter().zip(&expected).find(|(found, expected)| found != expected);
+            wrong.push(format!("{number}: {sql}: {} rows for {}, {first:?}", found.len(), expected.len()));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(counter(&two, "queries_shared") > 0);
+    assert_eq!(counter(&two, "queries_unshared"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scan_filters_counts_and_finds_the_first_rows() {
+    let (stack, mut wrong) = (filled().await, Vec::new());
+    let range = "time >= '2023-11-14T22:00:00Z' AND time < '2023-11-15T04:00:00Z'";
+    for (select, condition, rest, in_scan) in [
+        ("count(*)", "true", "", "columns=[$count]"),
+        (
+            "count(*)",
+            "line LIKE '%50\\%\\_off%'",
+            "",
+            r#"contains=["50%_off"], text=false, filters=1, columns=[$count]"#,
+        ),
+        ("count(*)", "line ILIKE '%PAID%' AND line NOT LIKE '%abc%'", "", "filters=2, columns=[$count]"),
+        (
+            "count(*)",
+            "line ~ '\\d+ paid' AND contains(line, 'order') AND line ~* 'a|b'",
+            "",
+            "filters=3, columns=[$count]",
+        ),
+        (
+            "count(*)",
+            "metadata['user'] = 'a'",
+            "",
+            r#"fields=[user="a"], text=false, filters=1, columns=[$count]"#,
+        ),
+        (
+            "count(*)",
+            "pod IN ('a', 'b') AND labels['user'] LIKE 'a%' AND namespace ~ 'o.'",
+            "",
+            "columns=[$count]",
+        ),
+        ("date_trunc('hour', time) k, count(*)", "true", "GROUP BY 1 ORDER BY 1", "bucket_ns=3600000000000"),
+        ("date_bin('5 minutes', time), count(*)", "true", "GROUP BY 1", "bucket_ns=300000000000"),
+        ("time_bucket('5 minutes', time), count(*)", "true", "GROUP BY 1", "bucket_ns=300000000000"),
+        (
+            "date_trunc('day', time, 'Asia/Kathmandu'), count(*)",
+            "true",
+            "GROUP BY 1",
+            "bucket_ns=60000000000",
+        ),
+        (
+            "pod, metadata['pod'], count(*) n",
+            "true",
+            "GROUP BY 1, 2 ORDER BY n DESC LIMIT 5",
+            "[pod, $metadata.pod, $count]",
+        ),
+        ("DISTINCT labels['user']", "true", "", "[$labels.user, $count]"),
+        (
+            "time, line, labels, metadata",
+            "metadata['user'] = 'a'",
+            "ORDER BY time DESC LIMIT 5",
+            "first=Backward, limit=5",
+        ),
+        ("line", "line LIKE '%paid%'", "ORDER BY time LIMIT 5 OFFSET 1", "first=Forward, limit=6"),
+        ("time", "line LIKE '%paid%' AND metadata['user'] = 'a'", "", "filters=2, columns=[time]"),
+    ] {
+        let sql = format!("EXPLAIN ANALYZE SELECT {select} FROM logs WHERE {condition} AND {range} {rest}");
+        let plan = rows(&stack.querier, &[tenant("a")], &sql).await.join("\n");
+        if !plan.contains(in_scan) || plan.contains("FilterExec") {
+            wrong.push(format!("{sql}\n{plan}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    let two = sharing(2, &stack.source, &stack.limits, &[]).await;
+    let plan =
+        rows(&two, &[tenant("a")], "EXPLAIN SELECT pod, count(*) FROM logs GROUP BY 1").await.join("\n");
+    assert!(plan.split_once("Stage 1").is_some_and(|(_, stages)| stages.contains("$count")), "{plan}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pushdown_survives_other_rewrites_and_repeated_runs() {
+    let stack = filled().await;
+    for sql in [
+        // The condition is simplified after the scan has seen it.
+        "SELECT count(*) FROM (SELECT metadata['user'] u, '%' p FROM $logs) WHERE u LIKE p",
+        "SELECT (SELECT count(*) FROM $logs WHERE pod = 'a') a, (SELECT count(*) FROM $logs WHERE pod = 'b') b",
+        "SELECT p, n FROM (VALUES ('a')) v(p) JOIN (SELECT pod, count(*) n FROM $logs GROUP BY 1) ON p = pod",
+        "SELECT count(*) FROM $logs WHERE time > '2030-01-01T00:00:00Z' AND time < '2020-01-01T00:00:00Z'",
+        "WITH RECURSIVE r(i, n) AS (SELECT 0, 0 UNION ALL SELECT i + 1, c FROM r, (SELECT count(*) c FROM $logs) WHERE i < 3) SELECT * FROM r",
+    ] {
+        let expected = rows(&stack.querier, &[tenant("a")], &sql.replace("$logs", PLAIN)).await;
+        assert_eq!(
+            rows(&stack.querier, &[tenant("a")], &sql.replace("$logs", "logs")).await,
+            expected,
+            "{sql}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn counts_of_many_values_leave_the_scan_in_parts() {
+    let (stack, tenants) = (Stack::start(1).await, [tenant("a")]);
+    let id = |i: i64| format!("{i:01000}");
+    for part in 0..12 {
+        let line =
+            |i: i64| json!([(START + part * 1000 + i).to_string(), "a", {"id": id(part % 11 * 1000 + i)}]);
+        let values = Vec::from_iter((0..1000).map(line));
+        push(&stack, &tenants[0], &[json!({"stream": {"pod": "a"}, "values": values})]).await;
+        stack.ingester.flush_now().await.unwrap();
+    }
+    let counts = "(SELECT metadata['id'] id, count(*) n FROM logs GROUP BY 1)";
+    let sql = format!("SELECT n, count(*) FROM {counts} GROUP BY 1");
+    assert_eq!(rows(&stack.querier, &tenants, &sql).await, ["1,10000", "2,1000"]);
+    let sql =
+        format!("SELECT n FROM (VALUES ('{}'), ('{}')) v(id) JOIN {counts} c USING (id)", id(7), id(1007));
+    assert_eq!(rows(&stack.querier, &tenants, &sql).await, ["1", "2"]);
+}
