@@ -74,6 +74,13 @@ async fn only_the_blocks_of_its_tables_and_time_range() {
         assert_eq!(postgres_rows(&client, &statement).await, [expected], "{statement}");
         sql_of(&querier, tenants, &format!("explain {statement}")).await.expect(&statement);
     }
+    // A count opens nothing until it runs. Planning finds these names in the newest block, or needs none.
+    for statement in [
+        "select new, count(*) n from logs group by 1 order by n",
+        "select labels['old'] k, count(*) n from logs where line like '%paid%' group by 1 order by n",
+    ] {
+        sql_of(&querier, tenants, &format!("explain {statement}")).await.expect(statement);
+    }
     let since = std::time::SystemTime::now() - std::time::Duration::from_secs(3600);
     let row = client.query_one("select count(new) from samples where time > $1", &[&since]).await.unwrap();
     assert_eq!(row.get::<_, i64>(0), 200);
