@@ -279,6 +279,12 @@ async fn the_scan_filters_counts_and_finds_the_first_rows() {
         ),
         ("date_trunc('hour', time) k, count(*)", "true", "GROUP BY 1 ORDER BY 1", "bucket_ns=3600000000000"),
         ("date_bin('5 minutes', time), count(*)", "true", "GROUP BY 1", "bucket_ns=300000000000"),
+        (
+            "floor(extract(epoch FROM time) / 300) * 300, count(*)",
+            "true",
+            "GROUP BY 1",
+            "bucket_ns=300000000000",
+        ),
         ("time_bucket('5 minutes', time), count(*)", "true", "GROUP BY 1", "bucket_ns=300000000000"),
         (
             "date_trunc('day', time, 'Asia/Kathmandu'), count(*)",
@@ -321,6 +327,8 @@ async fn pushdown_survives_other_rewrites_and_repeated_runs() {
     for sql in [
         // The condition is simplified after the scan has seen it.
         "SELECT count(*) FROM (SELECT metadata['user'] u, '%' p FROM $logs) WHERE u LIKE p",
+        "SELECT floor(extract(epoch FROM time) / 60) * 60, count(*) FROM $logs WHERE time > '2023-11-14T23:00:01Z' GROUP BY 1",
+        "SELECT date_trunc('hour', time, 'Asia/Kathmandu'), count(*) FROM (SELECT time FROM $logs) l WHERE l.time > '2023-11-14T23:00:01Z' GROUP BY 1",
         "SELECT (SELECT count(*) FROM $logs WHERE pod = 'a') a, (SELECT count(*) FROM $logs WHERE pod = 'b') b",
         "SELECT p, n FROM (VALUES ('a')) v(p) JOIN (SELECT pod, count(*) n FROM $logs GROUP BY 1) ON p = pod",
         "SELECT count(*) FROM $logs WHERE time > '2030-01-01T00:00:00Z' AND time < '2020-01-01T00:00:00Z'",

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use arrow_schema::DataType;
+use arrow_schema::{DataType, TimeUnit};
 use datafusion::{
     common::{
         Result, ScalarValue,
@@ -14,8 +14,8 @@ use datafusion::{
     datasource::{provider_as_source, source_as_provider},
     functions_aggregate::sum::sum_udaf,
     logical_expr::{
-        Aggregate, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Sort, TableScan, cast,
-        expr::ScalarFunction, lit, when,
+        Aggregate, BinaryExpr, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Operator, Sort, TableScan,
+        cast, expr::ScalarFunction, lit, when,
     },
 };
 use sextant_logql_engine::Direction;
@@ -224,9 +224,9 @@ impl Keys {
                 (Some(label @ Column::Label(_)), Expr::Column(_)) => self.column(label),
                 (Some(label @ Column::Label(_)), _) => cast(self.column(label), DataType::Utf8),
                 (Some(entry @ Column::Entry(_)), _) => self.column(entry),
-                (_, Expr::ScalarFunction(mut call)) if let Some(buckets) = self.buckets_of(&call) => {
+                (_, Expr::ScalarFunction(call)) if let Some(buckets) = self.buckets_of(&call) => {
                     needs_rows |= *self.buckets.get_or_insert(buckets) != buckets;
-                    call.args[1] = self.column(Column::Time);
+                    self.column(Column::Time);
                     Expr::ScalarFunction(call)
                 }
                 (_, other) => {
@@ -242,6 +242,33 @@ impl Keys {
 
     /// The buckets of time in each of which a call has one value.
     fn buckets_of(&self, call: &ScalarFunction) -> Option<Buckets> {
+        let buckets = match (call.name(), &call.args[..]) {
+            ("floor", [quotient]) => self.buckets_of_epoch(quotient),
+            _ => self.buckets_of_time(call),
+        };
+        buckets.filter(|buckets| buckets.fit(self.range))
+    }
+
+    /// For `floor(extract(epoch FROM time) / 60)`, as Grafana's `$__timeGroup` writes it. Earlier times than 1970 are rounded up.
+    fn buckets_of_epoch(&self, quotient: &Expr) -> Option<Buckets> {
+        let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Divide, right }) = quotient else {
+            return None;
+        };
+        let (Expr::ScalarFunction(epoch), &ScalarValue::Float64(Some(seconds))) =
+            (&**left, right.as_literal()?)
+        else {
+            return None;
+        };
+        let ("date_part", [field, Expr::Cast(time)]) = (epoch.name(), &epoch.args[..]) else { return None };
+        let is_epoch = text(field)?.eq_ignore_ascii_case("epoch")
+            && matches!(time.field.data_type(), DataType::Timestamp(TimeUnit::Microsecond, Some(_)))
+            && self.columns.read_by(&time.expr)? == Column::Time;
+        let stride_ns = (seconds as i64).checked_mul(SECOND_NS)?;
+        (is_epoch && seconds.fract() == 0.0 && self.range.0 >= 0)
+            .then_some(Buckets { stride_ns, origin_ns: 0 })
+    }
+
+    fn buckets_of_time(&self, call: &ScalarFunction) -> Option<Buckets> {
         let [size, time, rest @ ..] = &call.args[..] else { return None };
         let rest = rest.iter().map(Expr::as_literal).collect::<Option<Vec<_>>>()?;
         if self.columns.read_by(time)? != Column::Time {
@@ -258,7 +285,7 @@ impl Keys {
             }
             _ => return None,
         };
-        Some(Buckets { stride_ns, origin_ns }).filter(|buckets| buckets.fit(self.range))
+        Some(Buckets { stride_ns, origin_ns })
     }
 }
 
