@@ -9,7 +9,9 @@ use sextant_logql_eval::SeriesSlot;
 use sextant_logql_pipeline::Pipeline;
 use sextant_model::{Labels, LinePart};
 use sextant_storage::BlockId;
-use sextant_storage_logs::{LogRows, MetadataBuf, PartialLines, RowKey, TemplateMetadata, WantedParts};
+use sextant_storage_logs::{
+    LogRows, MetadataBuf, PartialLines, RowKey, TemplateMetadata, WantedName, WantedParts, WantedValues,
+};
 
 /// A cache is cleared when it reaches this many entries, because every line may be distinct.
 const KNOWN_MAX: usize = 1 << 16;
@@ -260,9 +262,21 @@ impl<O: Copy + Default> Alike<O> {
     }
 }
 
+/// Returns what a pipeline reads of any row, or `None` if it needs whole rows.
+pub(crate) fn wanted_values(pipeline: &Pipeline) -> Option<WantedValues> {
+    pipeline.looks_at(&[])?;
+    let names = pipeline.metadata_names()?.into_iter().map(|(name, outlasts_label)| WantedName {
+        name: name.to_owned(),
+        yields_to_label: !outlasts_label,
+        is_number: !outlasts_label && pipeline.number() == Some(name),
+    });
+    Some(WantedValues { names: names.collect(), has_text: pipeline.needs_text() })
+}
+
 /// Returns the parts of a template's lines that a pipeline reads, or `None` if it needs everything.
 pub(crate) fn wanted(
     pipeline: &Pipeline,
+    values: &WantedValues,
     line: &[LinePart<'_>],
     metadata: &TemplateMetadata<'_>,
 ) -> Option<WantedParts> {
@@ -271,8 +285,8 @@ pub(crate) fn wanted(
     if metadata.has_more && pipeline.needs_metadata(&|_| false) {
         return None;
     }
-    let number =
-        looks.number.filter(|_| pipeline.number().is_none_or(|name| !metadata.names.contains(&name)));
+    let is_in_line = |own: &WantedName| own.is_number && !metadata.names.contains(&own.name.as_str());
+    let number = looks.number.filter(|_| values.names.iter().any(is_in_line));
     Some(WantedParts {
         line: looks.parts,
         number: number.filter(|_| !metadata.has_more),

@@ -20,7 +20,7 @@ use sextant_storage_logs::{LogBlockReader, LogCandidates, LogNeeds, LogRows, Log
 use self::needs::Compiled;
 use crate::{
     LogError, LogView,
-    alike::{Alike, Outcome},
+    alike::{Alike, Outcome, wanted_values},
     fields::required_fields,
     plan::{Required, keeps_all},
     scan::{PartialRows, PartialVisitor, Pauses, Queue, Scan, Stored, Unit, Visitor, Wanted},
@@ -145,7 +145,7 @@ impl SampleScan {
 
 impl fmt::Display for SampleScan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let by_columns = !self.compiled.leaf.needs_text && self.compiled.pipeline.looks_at(&[]).is_some();
+        let by_columns = !self.compiled.leaf.needs_text && wanted_values(&self.compiled.pipeline).is_some();
         write!(f, "{}, from_columns={by_columns}", self.scan)
     }
 }
@@ -347,7 +347,7 @@ impl PartialVisitor for Adding<'_> {
         let interval = self.one_interval(run, part.range);
         let mut count = 0;
         let number = |i: usize| rows.number(i, partial).filter(|_| !kind.has_number);
-        if let (Some(interval), false) = (interval, rows.has_gaps()) {
+        if let Some(interval) = interval.filter(|_| !rows.has_gaps() && rows.is_told_by_templates()) {
             return self.count_rows(part, interval, &mut is_begun, &number);
         }
         // A `for` loop would enter the nested iterators again for each row.
@@ -468,6 +468,10 @@ impl Adding<'_> {
             // The lines differ only in the number. If it is the sample value once, it always is.
             (Outcome::Added(series, value), Some(n)) if value == n && n != 0.0 => {
                 self.alike.remember(key, Outcome::Number(series));
+            }
+            // A number in a line may be malformed, as `007` is in JSON, so another may pass.
+            (Outcome::Dropped, Some(_)) if rows.number_in_metadata(i).is_some() => {
+                self.alike.remember(key, outcome);
             }
             (_, Some(_)) => {}
             (Outcome::Added(..), None) if rows.number(i, partial).is_some() => {}

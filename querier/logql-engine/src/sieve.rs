@@ -7,16 +7,17 @@ use std::sync::{Mutex, PoisonError};
 
 use sextant_logql::Stage;
 use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions};
-use sextant_storage_logs::{LogBlockReader, PartialLines};
+use sextant_storage_logs::{LogBlockReader, PartialLines, WantedValues};
 
 use crate::{
-    alike::{Alike, wanted},
+    alike::{Alike, wanted, wanted_values},
     scan::PartialRows,
 };
 
 /// A column-based prefilter for the label filters of a log query.
 pub(crate) struct Sieve {
     pipeline: Pipeline,
+    values: WantedValues,
     /// A pool of caches that record whether lines pass. A partition takes one for each row group.
     known: Mutex<Vec<Alike<bool>>>,
 }
@@ -39,12 +40,14 @@ impl Sieve {
         let options = PipelineOptions { unwrap: None, labels };
         let mut pipeline = Pipeline::without_text(&stages[..=last], options).ok()?;
         pipeline.enter_all_objects();
-        pipeline.looks_at(&[]).map(|_| Self { pipeline, known: Mutex::default() })
+        wanted_values(&pipeline).map(|values| Self { pipeline, values, known: Mutex::default() })
     }
 
     /// Returns the parts of a block's lines that the prefilter reads.
     pub fn partial(&self, block: &LogBlockReader) -> PartialLines {
-        block.partial_lines(|line, metadata| wanted(&self.pipeline, line, metadata))
+        block.partial_lines(&self.values, |line, metadata| {
+            wanted(&self.pipeline, &self.values, line, metadata)
+        })
     }
 
     /// Appends the rows of a row group that may pass to `out`.

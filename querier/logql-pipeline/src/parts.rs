@@ -7,7 +7,10 @@ mod automaton;
 mod json;
 mod logfmt;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use sextant_model::{LineFilter, LinePart};
 
@@ -153,6 +156,17 @@ impl Pipeline {
         self.inputs.contains(name)
             || self.inputs.contains_extracted(name)
             || self.apart.iter().flatten().any(|label| label == name)
+    }
+
+    /// The names of the metadata that can affect the result, each with whether it does so even if the stream has such a
+    /// label. Returns `None` if they cannot be listed.
+    pub fn metadata_names(&self) -> Option<BTreeMap<&str, bool>> {
+        let names = Names::of(&self.inputs)?.0;
+        let mut out = BTreeMap::from_iter(
+            names.iter().map(|name| (name.as_str(), self.needs_metadata_despite_label(name))),
+        );
+        out.extend(names.iter().filter_map(|name| Some((name.strip_suffix(EXTRACTED)?, true))));
+        Some(out)
     }
 }
 

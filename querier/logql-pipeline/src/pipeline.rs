@@ -128,9 +128,15 @@ impl Pipeline {
     pub fn needs_metadata(&self, stream_has: &dyn Fn(&str) -> bool) -> bool {
         match &self.inputs {
             Needs::Except(_) => true,
-            Needs::Only(names) if self.is_apart() => !names.is_empty(),
-            Needs::Only(names) => names.iter().any(|name| !stream_has(name) || name.ends_with(EXTRACTED)),
+            Needs::Only(names) => {
+                names.iter().any(|name| !stream_has(name) || self.needs_metadata_despite_label(name))
+            }
         }
+    }
+
+    /// Whether an input may come from the metadata although the stream has a label of its name.
+    pub(crate) fn needs_metadata_despite_label(&self, name: &str) -> bool {
+        self.is_apart() || name.ends_with(EXTRACTED)
     }
 
     /// Whether structured metadata can affect the result, given the names that it `may_have`.

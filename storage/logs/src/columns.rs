@@ -7,7 +7,7 @@ use arrow_schema::{DataType, Field};
 use hashbrown::HashMap;
 use sextant_model::Holds;
 
-use super::{encode::Values, sightings::Sightings};
+use super::{encode::Values, metadata::is_metadata, sightings::Sightings, value};
 
 /// How a value is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -34,7 +34,7 @@ pub(crate) const SCALE: u32 = 6;
 pub(crate) enum Origin {
     /// A key inside the line: prefix `f_`.
     Field,
-    /// Metadata attached to the line: prefix `m_`.
+    /// Metadata that a template of format 3 lists: prefix `m_`. For format 4, see [`crate::metadata`].
     Metadata,
 }
 
@@ -174,7 +174,7 @@ pub(crate) struct Columns {
     slots: [ColumnId; 8],
     /// Text for which no slot is left, and everything after the first newline.
     pub rest: ColumnId,
-    /// Metadata that has no column of its own, as a JSON object.
+    /// In format 3, metadata that has no column of its own, as a JSON object.
     pub more: ColumnId,
     /// Values of [`sextant_shard::ROW_ID`]. They are not indexed.
     pub row_id: ColumnId,
@@ -284,6 +284,38 @@ impl Columns {
         }
     }
 
+    /// Returns or creates a text column whose name no other kind can have.
+    pub fn text(&mut self, name: &str) -> ColumnId {
+        match self.names.get(&name.to_lowercase()) {
+            Some(id) => *id,
+            None => self.add(name.to_owned(), Kind::Text, ""),
+        }
+    }
+
+    /// Moves the values of a text column to the column that `name` gives for their kind, if all are numbers without
+    /// leading zeros, or ids of one kind.
+    pub fn narrow(&mut self, id: ColumnId, name: impl Fn(Kind) -> String) {
+        let column = self.get(id);
+        let texts = || (0..column.rows.len()).map(|i| column.values().bytes(i..i + 1));
+        let ids = |parse: fn(&[u8]) -> Option<[u8; 16]>| texts().map(parse).collect::<Option<Vec<_>>>();
+        let (kind, ints, ids) = if let Some(ints) = texts().map(value::plain_int).collect() {
+            (Kind::Int, ints, Vec::new())
+        } else if let Some(ids) = ids(value::hex) {
+            (Kind::Hex, Vec::new(), ids)
+        } else if let Some(ids) = ids(value::uuid) {
+            (Kind::Uuid, Vec::new(), ids)
+        } else {
+            return;
+        };
+        let Some(target) = self.import(&name(kind), kind) else { return };
+        let rows = std::mem::take(&mut self.all[usize::from(id)].rows);
+        self.clear(id);
+        let target = &mut self.all[usize::from(target)];
+        target.rows = rows;
+        target.ints = ints;
+        target.ids = ids.into_flattened();
+    }
+
     /// Returns slot `n` of a type, or `None` if `n` is out of range.
     pub fn slot(&self, slot: Slot, n: usize) -> Option<ColumnId> {
         let i = slot as usize;
@@ -325,6 +357,15 @@ impl Columns {
         column.ends.push(column.text.len() as i32);
     }
 
+    /// Appends to the string of a row, which must be the last that has one or a later one.
+    pub fn append_text(&mut self, id: ColumnId, row: u32, value: &[u8]) {
+        let column = &mut self.all[usize::from(id)];
+        if column.rows.pop_if(|last| *last == row).is_some() {
+            column.ends.pop();
+        }
+        self.push_text(id, row, value);
+    }
+
     /// The columns that have a value in this row group.
     pub fn filled(&self) -> Vec<ColumnId> {
         (0..self.all.len() as ColumnId).filter(|&id| !self.get(id).rows.is_empty()).collect()
@@ -338,7 +379,7 @@ impl Columns {
 
 impl Kind {
     /// The name suffix of a keyed column.
-    fn suffix(self) -> &'static str {
+    pub fn suffix(self) -> &'static str {
         match self {
             Self::Int => "",
             Self::Decimal => "_dec",
@@ -373,7 +414,7 @@ impl Kind {
             Self::Hex => Holds::Hex,
             Self::Uuid => Holds::Uuid,
             Self::Address => Holds::Address,
-            Self::Text if matches!(name, "rest" | "more") => Holds::Any,
+            Self::Text if matches!(name, "rest" | "more") || is_metadata(name) => Holds::Any,
             Self::Text => Holds::Word,
         }
     }
@@ -424,6 +465,6 @@ impl Column {
 }
 
 /// Whether a column of 16-byte values holds UUIDs.
-pub(crate) fn is_uuid(name: &str) -> bool {
+fn is_uuid(name: &str) -> bool {
     name.ends_with("_uuid") || (name.starts_with('u') && name[1..].bytes().all(|b| b.is_ascii_digit()))
 }

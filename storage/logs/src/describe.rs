@@ -22,7 +22,8 @@ use sextant_storage::{Result, RowGroupCutter, StorageError};
 
 use super::{
     clock::ARGUMENTS,
-    columns::{Kind, ROW_ID_COLUMN, SCALE, is_uuid},
+    columns::{Kind, ROW_ID_COLUMN, SCALE},
+    metadata::{is_metadata, name_of, shared},
     sidecar::{Run, TemplatePages},
     table::small_file,
     template::TemplateText,
@@ -225,37 +226,101 @@ pub(crate) fn read_streams(
     Some(out)
 }
 
+/// A column of the line table in SQL.
+fn column_sql(field: &Field) -> String {
+    format!("l.\"{}\"", field.name().replace('"', "\"\""))
+}
+
+/// A column's value as text in SQL.
+fn text_sql(field: &Field) -> String {
+    let name = column_sql(field);
+    match Kind::of(field.name(), field.data_type()) {
+        Some(Kind::Address) => {
+            let parts = [24, 16, 8, 0].map(|shift| format!("({name} >> {shift}) & 255"));
+            format!("concat_ws('.', {})", parts.join(", "))
+        }
+        Some(Kind::Uuid) => {
+            format!(
+                "regexp_replace(lower(hex({name})), '(.{{8}})(.{{4}})(.{{4}})(.{{4}})', '\\1-\\2-\\3-\\4-')"
+            )
+        }
+        Some(Kind::Hex) => format!("lower(hex({name}))"),
+        Some(Kind::Int) => format!("{name}::VARCHAR"),
+        _ => name,
+    }
+}
+
+/// A column as an argument of a template in SQL.
+fn argument_sql(field: &Field) -> String {
+    match Kind::of(field.name(), field.data_type()) {
+        Some(Kind::Address) => text_sql(field),
+        Some(Kind::Int) => format!("coalesce({}, 0)", column_sql(field)),
+        Some(Kind::Decimal) => format!("coalesce({}, 0)::DOUBLE", column_sql(field)),
+        _ => format!("coalesce({}, '')", text_sql(field)),
+    }
+}
+
+/// SQL for lists of the names and values in the metadata columns.
+fn metadata_sql(fields: &[FieldRef]) -> Vec<String> {
+    let mut lists = Vec::new();
+    let named = fields.iter().filter(|f| name_of(f.name()).is_some());
+    // The name of such a column has no quotes.
+    let named =
+        Vec::from_iter(named.map(|f| format!("struct_pack(k := '{}', v := {})", f.name(), text_sql(f))));
+    if !named.is_empty() {
+        lists.push(format!(
+            "list_transform(list_filter([\n    {}], lambda m: m.v IS NOT NULL),\n    \
+             lambda m: struct_pack(k := url_decode(regexp_extract(m.k, '^v_(.*)_', 1)), v := m.v))",
+            named.join(",\n    ")
+        ));
+    }
+    let shared = fields.iter().filter(|f| shared::number_of(f.name()).is_some());
+    let shared = Vec::from_iter(shared.map(|f| column_sql(f)));
+    if !shared.is_empty() {
+        let chr = |c: char| format!("chr({})", u32::from(c));
+        let part = |n: u8| {
+            let part = format!("split_part(p, {}, {n})", chr(shared::BEFORE_VALUE));
+            shared::ESCAPES.iter().rfold(part, |text, (c, escape)| {
+                format!(
+                    "replace({text}, {}, {})",
+                    Vec::from_iter(escape.chars().map(chr)).join(" || "),
+                    chr(*c)
+                )
+            })
+        };
+        lists.push(format!(
+            "list_transform(string_split(concat({}), {})[2:],\n    lambda p: struct_pack(k := {},\n    v := {}))",
+            shared.join(", "),
+            chr(shared::BEFORE_NAME),
+            part(1),
+            part(2)
+        ));
+    }
+    lists
+}
+
 /// Returns a DuckDB query for a block's labels, timestamps, lines and metadata. Run it in the block's directory.
 pub(crate) fn lines_sql(fields: &[FieldRef]) -> String {
     let mut arguments: Vec<String> = ARGUMENTS.map(str::to_owned).to_vec();
-    for f in fields {
-        let name = format!("l.\"{}\"", f.name().replace('"', "\"\""));
-        arguments.push(match f.data_type() {
-            DataType::Int64 if Kind::of(f.name(), f.data_type()) == Some(Kind::Address) => {
-                let parts = [24, 16, 8, 0].map(|shift| format!("({name} >> {shift}) & 255"));
-                format!("concat_ws('.', {})", parts.join(", "))
-            }
-            DataType::Int64 => format!("coalesce({name}, 0)"),
-            DataType::Decimal64(..) => format!("coalesce({name}, 0)::DOUBLE"),
-            DataType::FixedSizeBinary(_) if is_uuid(f.name()) => {
-                let digits = format!("lower(hex({name}))");
-                format!("coalesce(regexp_replace({digits}, '(.{{8}})(.{{4}})(.{{4}})(.{{4}})', '\\1-\\2-\\3-\\4-'), '')")
-            }
-            DataType::FixedSizeBinary(_) => format!("coalesce(lower(hex({name})), '')"),
-            _ => format!("coalesce({name}, '')"),
-        });
-    }
+    arguments.extend(fields.iter().take_while(|f| !is_metadata(f.name())).map(|f| argument_sql(f)));
     let arguments = arguments.join(",\n    ");
     let mut entries = "map_entries(t.metadata)".to_owned();
     if fields.iter().any(|f| f.name() == ROW_ID_COLUMN) {
         entries = format!("list_filter({entries}, lambda e: e.key <> '{ROW_ID}')");
     }
+    let mut entries = format!(
+        "list_transform({entries}, lambda m: struct_pack(k := m.key, v := format(m.value,\n    {arguments})))"
+    );
+    let lists = metadata_sql(fields);
+    if !lists.is_empty() {
+        // Maps are equal only if their order is, and a name may be in different columns of two blocks.
+        entries = format!("list_sort({entries} ||\n  {})", lists.join(" ||\n  "));
+    }
     debug_assert_eq!(SCALE, 6);
     format!(
         "-- The lines of this block, for DuckDB.\n\
          SELECT s.labels, l.ts, format(t.format,\n    {arguments}) AS line,\n  \
-         map_from_entries(list_transform({entries}, lambda m: struct_pack(k := m.key, v := format(m.value,\n    \
-         {arguments})))) AS metadata{more}\n\
+         map_from_entries({entries}) AS metadata{more}\n\
          FROM (SELECT *, make_timestamp(epoch_ns(ts) // 1000 + dt) AS clock FROM read_parquet('lines.parquet')) l\n\
          JOIN read_parquet('templates.parquet') t USING (template)\n\
          JOIN read_parquet('streams.parquet') s USING (stream)\n",

@@ -169,9 +169,7 @@ impl LogBlockReader {
     fn search_for(&self, matcher: &Matcher) -> Option<LogSearch> {
         let clues = LineDeletion::clues(matcher)?;
         let reads = |stored: &str| LineDeletion::reads_name(matcher, stored);
-        let is_metadata =
-            self.opened.templates.iter().any(|t| t.more || t.metadata.iter().any(|(own, _)| reads(own)));
         let lists = clues.into_iter().map(|texts| AnyText { texts, ..AnyText::default() });
-        (!is_metadata).then(|| LogSearch::new(lists))
+        (!self.opened.metadata.may_have(reads)).then(|| LogSearch::new(lists))
     }
 }

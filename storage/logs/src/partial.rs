@@ -1,7 +1,7 @@
 //! Partial reads of log lines. When a query needs only some values, rows with the same template and the same needed
 //! values are equivalent.
 
-use std::{collections::HashMap, ops::Range, sync::Arc};
+use std::{collections::HashMap, fmt::Write as _, ops::Range, sync::Arc};
 
 use sextant_compile_once::compile_once;
 use sextant_model::LinePart;
@@ -9,13 +9,33 @@ use sextant_storage::{CacheKey, ReadStats, Result};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
-    read::{LogBlockReader, LogCandidates, LogRows, MetadataBuf},
+    metadata::Holder,
+    read::{LogBlockReader, LogCandidates, LogRows, MetadataBuf, NO_CODE},
     render::{Template, mark_columns},
     template::Piece,
     values::ToldByColumn,
 };
 
-/// Describes the metadata of a template's lines.
+/// What a query reads of any row, whatever its template.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WantedValues {
+    /// The names of the metadata.
+    pub names: Vec<WantedName>,
+    /// Whether it reads some of the line.
+    pub has_text: bool,
+}
+
+/// Metadata that a query reads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WantedName {
+    pub name: String,
+    /// Whether it is not needed in a stream that has a label of this name.
+    pub yields_to_label: bool,
+    /// Whether it becomes the line's sample value and is not otherwise needed.
+    pub is_number: bool,
+}
+
+/// Describes the metadata that a template mentions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TemplateMetadata<'a> {
     /// Metadata names that all lines have.
@@ -43,6 +63,8 @@ const SORTS_MAX: usize = 32;
 /// The parts of a block's lines that a query needs, by template. `None` means the whole line.
 #[derive(Clone, Debug, Default)]
 pub struct PartialLines {
+    names: Vec<WantedName>,
+    /// Empty if no template is needed.
     by_template: Vec<Option<Wanted>>,
     /// By template: the first equivalent template and what distinguishes its rows. Compact, because it is read for
     /// every row.
@@ -143,7 +165,17 @@ impl PartialLines {
         self.told.len()
     }
 
-    /// Whether all lines of a template are equivalent.
+    pub(super) fn names(&self) -> &[WantedName] {
+        &self.names
+    }
+
+    /// Whether rows may differ by more than their metadata columns.
+    #[inline]
+    pub(super) fn needs_templates(&self) -> bool {
+        !self.by_template.is_empty()
+    }
+
+    /// Whether all lines of a template are equivalent, given [`LogRows::is_told_by_templates`].
     #[inline]
     pub fn is_one(&self, template: u32) -> bool {
         matches!(self.told.get(template as usize), Some((_, ToldBy::Nothing)))
@@ -152,26 +184,35 @@ impl PartialLines {
 
 impl LogBlockReader {
     /// Like [`Self::partial_lines`], but cached, since the templates cost more than the rows of a selective query. `key` must
-    /// identify `wanted`.
+    /// identify `values` and `wanted`.
     pub fn cached_partial_lines(
         &self,
         key: &str,
+        values: &WantedValues,
         wanted: impl Fn(&[LinePart<'_>], &TemplateMetadata<'_>) -> Option<WantedParts>,
     ) -> Arc<PartialLines> {
         let (cache, key) =
             (self.objects.cache(), CacheKey::Partial(self.meta().id, xxh3_128(key.as_bytes())));
         cache.parsed(&key).unwrap_or_else(|| {
-            let partial = Arc::new(self.partial_lines(wanted));
+            let partial = Arc::new(self.partial_lines(values, wanted));
             cache.put_parsed(key, partial.clone(), partial.memory());
             partial
         })
     }
 
-    /// Calls `wanted` for each template to find the parts of its lines that are needed.
+    /// Calls `wanted` for each template to find the parts of its lines that are needed, unless metadata columns have all
+    /// `values`.
     pub fn partial_lines(
         &self,
+        values: &WantedValues,
         wanted: impl Fn(&[LinePart<'_>], &TemplateMetadata<'_>) -> Option<WantedParts>,
     ) -> PartialLines {
+        let names = values.names.clone();
+        if !values.has_text && !names.iter().any(|n| self.opened.metadata.may_be_in_templates(&n.name)) {
+            let by_column = ToldByColumn { names: names.clone(), ..ToldByColumn::default() };
+            let told = vec![(0, ToldBy::Nothing); self.opened.templates.len()];
+            return PartialLines { names, by_template: Vec::new(), told, by_column: Some(by_column) };
+        }
         let mut alike: HashMap<(String, Vec<Piece>, Option<usize>), usize> = HashMap::new();
         let mut of = |(number, template): (usize, &Template)| {
             let parts: Vec<LinePart<'_>> =
@@ -199,11 +240,13 @@ impl LogBlockReader {
             None => (0, ToldBy::More),
         };
         let told: Vec<(u32, ToldBy)> = by_template.iter().map(told).collect();
-        PartialLines { by_column: self.told_by_column(&told, &by_template), told, by_template }
+        let by_column = self.told_by_column(&told, &by_template);
+        let by_column = by_column.map(|told| ToldByColumn { names: names.clone(), ..told });
+        PartialLines { names, by_template, told, by_column }
     }
 
     fn told_by_column(&self, told: &[(u32, ToldBy)], wanted: &[Option<Wanted>]) -> Option<ToldByColumn> {
-        let mut out = ToldByColumn { column: None, template: 0, others: Vec::new() };
+        let mut out = ToldByColumn::default();
         for ((like, told), wanted) in told.iter().zip(wanted) {
             match told {
                 ToldBy::Nothing if out.others.contains(&(*like as usize)) => {}
@@ -252,17 +295,43 @@ impl LogBlockReader {
         stats: &ReadStats,
     ) -> Result<Option<LogRows>> {
         let mark = |i: usize, _: &Template, used: &mut [bool]| self.mark_partial(i, partial, used);
-        self.read_marked(group, rows, candidates, true, has_times, &mark, stats).await
+        let holders = Vec::from_iter(self.wanted_holders(&partial.names, group));
+        let columns = Vec::from_iter(holders.iter().map(|(_, holder)| holder.column));
+        let has_templates =
+            partial.needs_templates() || (candidates.is_some() && !self.has_word_index(group));
+        let read =
+            self.read_marked(group, rows, candidates, has_templates, has_times, &mark, &columns, stats);
+        let Some(mut read) = read.await? else { return Ok(None) };
+        for (at, holder) in holders {
+            read.add_name(at, &partial.names[at], holder);
+        }
+        Ok(Some(read))
+    }
+
+    /// The metadata columns that a row group's rows need, each after the position of its name.
+    pub(super) fn wanted_holders(
+        &self,
+        names: &[WantedName],
+        group: usize,
+    ) -> impl Iterator<Item = (usize, Holder)> {
+        names.iter().enumerate().filter_map(move |(at, wanted)| {
+            let holder = self.opened.metadata.holder(&wanted.name, group)?;
+            let mut streams =
+                self.groups().get(group)?.runs.iter().map(|run| &self.streams()[run.stream as usize]);
+            let is_hidden = wanted.yields_to_label && streams.all(|s| s.labels.get(&wanted.name).is_some());
+            (!is_hidden).then_some((at, holder))
+        })
     }
 
     /// Marks the wanted columns of a template. Returns whether its timestamps are needed.
     pub(super) fn mark_partial(&self, template: usize, partial: &PartialLines, used: &mut [bool]) -> bool {
-        match &partial.by_template[template] {
-            Some(wanted) => {
+        match partial.by_template.get(template) {
+            None => false,
+            Some(Some(wanted)) => {
                 wanted.columns.iter().chain(&wanted.number).for_each(|&c| used[c] = true);
                 wanted.time
             }
-            None => self.mark_all(&self.opened.templates[template], used),
+            Some(None) => self.mark_all(&self.opened.templates[template], used),
         }
     }
 
@@ -281,43 +350,72 @@ impl LogBlockReader {
 }
 
 impl LogRows {
+    /// Whether rows have their templates, and no wanted value in a metadata column.
+    pub fn is_told_by_templates(&self) -> bool {
+        self.names().is_empty() && self.has_templates()
+    }
+
+    /// What is needed of a row's template. `None` if that is all or nothing.
+    #[inline]
+    fn wanted<'a>(&self, i: usize, partial: &'a PartialLines) -> Option<&'a Wanted> {
+        partial.by_template.get(self.pattern(i)?)?.as_ref()
+    }
+
     /// Returns a row's equivalence key. For [`RowKey::Values`], appends the template ID and value codes to `out`.
     #[inline]
     pub fn key_of(&self, i: usize, partial: &PartialLines, out: &mut Vec<u8>) -> RowKey {
-        let Some(template) = self.pattern(i) else { return RowKey::None };
-        match partial.told.get(template) {
-            Some((like, ToldBy::Nothing)) => return RowKey::Template(*like as usize),
-            Some((like, ToldBy::Value(column))) => {
-                return RowKey::Value(*like as usize, self.code(i, usize::from(*column)));
+        let told = match partial.needs_templates() {
+            true => self.pattern(i).and_then(|template| partial.told.get(template).copied()),
+            false => Some((0, ToldBy::Nothing)),
+        };
+        let Some((like, told)) = told.map(|(like, told)| (like as usize, told)) else { return RowKey::None };
+        let columns = match (told, self.names()) {
+            (ToldBy::Nothing, []) => return RowKey::Template(like),
+            (ToldBy::Value(column), []) => return RowKey::Value(like, self.code(i, usize::from(column))),
+            (ToldBy::Nothing, [only]) => {
+                let key = self.key_of_name(only, i);
+                return if key == NO_CODE { RowKey::Template(like) } else { RowKey::Value(like, key) };
             }
-            _ => {}
+            (ToldBy::Nothing, _) => &[][..],
+            _ => match self.wanted(i, partial) {
+                Some(wanted) if !wanted.time => &wanted.columns[..],
+                _ => return RowKey::None,
+            },
+        };
+        if columns.is_empty() && self.names().is_empty() {
+            return RowKey::Template(like);
         }
-        let Some(Some(wanted)) = partial.by_template.get(template) else { return RowKey::None };
-        if wanted.columns.is_empty() && !wanted.time {
-            return RowKey::Template(wanted.like);
-        }
-        if wanted.time {
-            return RowKey::None;
-        }
-        out.extend_from_slice(&(wanted.like as u32).to_le_bytes());
-        for &column in &wanted.columns {
+        out.extend_from_slice(&(like as u32).to_le_bytes());
+        for &column in columns {
             out.extend_from_slice(&self.code(i, column).to_le_bytes());
+        }
+        for values in self.names() {
+            out.extend_from_slice(&self.key_of_name(values, i).to_le_bytes());
         }
         RowKey::Values
     }
 
-    /// Appends the text of the single value that distinguishes rows; see [`RowKey::Value`].
+    /// Appends a text for the single value that distinguishes rows; see [`RowKey::Value`]. It is unique within the block.
     pub fn value(&self, i: usize, partial: &PartialLines, out: &mut String) {
-        let wanted = self.pattern(i).and_then(|t| partial.by_template.get(t)?.as_ref());
-        if let Some([column]) = wanted.map(|w| &w.columns[..]) {
+        if let [only] = self.names() {
+            put_name(only.name, out);
+            match self.number_in_metadata(i) {
+                // No other value lacks the `=`.
+                Some(_) => _ = out.pop(),
+                None => self.write_name(only, i, out),
+            }
+        } else if let Some([column]) = self.wanted(i, partial).map(|w| &w.columns[..]) {
             self.row(i).write(&[Piece::Value { column: *column, width: 0 }], out);
         }
     }
 
-    /// Returns a row's sample value, if it is a number in the line.
+    /// Returns a row's sample value, if it is stored as a number.
     #[inline]
     pub fn number(&self, i: usize, partial: &PartialLines) -> Option<f64> {
-        self.number_in(i, partial.by_template.get(self.pattern(i)?)?.as_ref()?.number?)
+        if self.has_number_name(i) {
+            return self.number_in_metadata(i);
+        }
+        self.number_in(i, self.wanted(i, partial)?.number?)
     }
 
     /// Sets `line` to a row's line with `0` in place of each unneeded value, and `metadata` to its needed metadata.
@@ -328,15 +426,31 @@ impl LogRows {
         line: &mut String,
         metadata: &mut MetadataBuf,
     ) {
-        let template = self.pattern(i);
-        let Some(Some(wanted)) = template.and_then(|t| partial.by_template.get(t)) else {
+        let wanted = self.wanted(i, partial);
+        if wanted.is_none() && partial.needs_templates() {
             self.line(i, line);
             self.metadata(i, metadata);
             return;
-        };
+        }
         line.clear();
         metadata.clear();
-        let Some(template) = template.and_then(|t| self.template_at(t)) else { return };
+        for values in self.names().iter().filter(|values| self.key_of_name(values, i) != NO_CODE) {
+            metadata.push(&partial.names[values.name].name, |out| self.write_name(values, i, out));
+        }
+        if let Some((wanted, template)) = wanted.zip(self.pattern(i).and_then(|t| self.template_at(t))) {
+            self.write_wanted(i, template, wanted, line, metadata);
+        }
+        metadata.sort();
+    }
+
+    fn write_wanted(
+        &self,
+        i: usize,
+        template: &Template,
+        wanted: &Wanted,
+        line: &mut String,
+        metadata: &mut MetadataBuf,
+    ) {
         let row = self.row(i);
         for (piece, is_wanted) in template.line.iter().zip(&wanted.parts.line) {
             if *is_wanted || matches!(piece, Piece::Text(_)) {
@@ -349,4 +463,16 @@ impl LogRows {
             metadata.push(name, |out| row.write(value, out));
         }
     }
+}
+
+/// Begins the text for a value of the wanted name at position `at`. Row groups differ in which names they have.
+pub(super) fn put_name(at: usize, out: &mut String) {
+    // Writing to a string cannot fail.
+    let _ = write!(out, "{at}=");
+}
+
+/// The name's position and the value in a text that [`put_name`] began.
+pub(super) fn split_name(text: &str) -> Option<(usize, &str)> {
+    let (at, value) = text.split_once('=')?;
+    Some((at.parse().ok()?, value))
 }

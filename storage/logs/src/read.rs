@@ -34,7 +34,7 @@ use self::{
 pub(super) use self::{
     column::{Column, write_value},
     layout::{pack_footer, unpack_footer},
-    page::Typed,
+    page::{NO_CODE, Typed},
 };
 use super::{
     describe::StreamRows,
@@ -345,10 +345,11 @@ impl LogBlockReader {
             true
         };
         let has_templates = needs.text || needs.metadata || needs.patterns;
-        self.read_marked(group, rows, candidates, has_templates, true, &mark, stats).await
+        let metadata = if needs.metadata { self.opened.metadata.of_group(group) } else { &[] };
+        self.read_marked(group, rows, candidates, has_templates, true, &mark, metadata, stats).await
     }
 
-    /// Marks the columns that hold the needed parts of a template's rows.
+    /// Marks the columns of a template that hold the needed parts of its rows.
     fn mark_needed(&self, template: &Template, needs: LogNeeds, used: &mut [bool]) {
         if needs.text {
             mark_columns(&template.line, used);
@@ -371,11 +372,12 @@ impl LogBlockReader {
         stats: &ReadStats,
     ) -> Result<Option<LogRows>> {
         let mark = |_: usize, template: &Template, used: &mut [bool]| self.mark_all(template, used);
-        self.read_marked(group, rows, None, true, true, &mark, stats).await
+        let metadata = self.opened.metadata.of_group(group);
+        self.read_marked(group, rows, None, true, true, &mark, metadata, stats).await
     }
 
     /// Reads the columns that `mark` selects for the rows' templates. `mark` returns whether a template's lines need
-    /// timestamps. With `has_times`, timestamps are always read.
+    /// timestamps. With `has_times`, timestamps are always read. The columns `metadata` are read for any template.
     pub(super) async fn read_marked(
         &self,
         group: usize,
@@ -384,16 +386,19 @@ impl LogBlockReader {
         has_templates: bool,
         has_times: bool,
         mark: &(dyn Fn(usize, &Template, &mut [bool]) -> bool + Sync),
+        metadata: &[usize],
         stats: &ReadStats,
     ) -> Result<Option<LogRows>> {
         let Some(candidates) = candidates.filter(|_| self.has_word_index(group)) else {
             return self
-                .read_by_templates(group, rows, candidates, has_templates, has_times, mark, stats)
+                .read_by_templates(group, rows, candidates, has_templates, has_times, mark, metadata, stats)
                 .await;
         };
         let found = self.matching_rows(group, rows, candidates, stats).await?;
         let spans = spans_of(found.iter());
-        let read = self.read_by_templates(group, &spans, None, has_templates, has_times, mark, stats).await?;
+        let read = self
+            .read_by_templates(group, &spans, None, has_templates, has_times, mark, metadata, stats)
+            .await?;
         Ok(read.map(|read| read.only_matching(&spans)))
     }
 
@@ -406,6 +411,7 @@ impl LogBlockReader {
         has_templates: bool,
         has_times: bool,
         mark: &(dyn Fn(usize, &Template, &mut [bool]) -> bool + Sync),
+        metadata: &[usize],
         stats: &ReadStats,
     ) -> Result<Option<LogRows>> {
         let total = self.groups().get(group).map_or(0, |g| g.rows) as usize;
@@ -422,7 +428,7 @@ impl LogBlockReader {
         let is_cut_by_line = cuts.iter().any(|cut| cut.deletions.iter().any(LineDeletion::needs_line));
         let mut read = LogRows::new(self.opened.clone(), total);
         let mut used = vec![false; self.opened.columns.len()];
-        let mut count = usize::MAX;
+        let mut count = rows.iter().map(Range::len).sum();
         let mut has_times = has_times || !cuts.is_empty();
         let has_templates = has_templates || is_cut_by_line;
         let with_id: Vec<Range<u32>>;
@@ -488,6 +494,8 @@ impl LogBlockReader {
                 };
             }
         }
+        let metadata = if is_cut_by_line { self.opened.metadata.of_group(group) } else { metadata };
+        metadata.iter().for_each(|&column| used[column] = true);
         let times: &[usize] = match (has_times, has_templates) {
             (true, true) => &[TIME, DISTANCE],
             (true, false) => &[TIME],

@@ -20,4 +20,10 @@ impl Sightings {
         *count += 1;
         *count
     }
+
+    /// The number of distinct strings since the last reset.
+    #[cfg(test)]
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
 }

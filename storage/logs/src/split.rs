@@ -4,33 +4,42 @@
 //! slots. Everything else is the template. A value is extracted only if its text can be reproduced from it, so any line
 //! round-trips byte for byte.
 //!
+//! A template mentions only the metadata that takes no room there: the level, the row id and values that repeat a
+//! field of the line. Other metadata has [columns that describe themselves](crate::metadata).
+//!
 //! Splitting never fails. High-cardinality text (names, tokens, other languages) would create one template per line, so
 //! such lines are split more coarsely ([`Guard`]).
 
 mod check;
 mod guard;
+mod metadata;
 mod names;
 mod read;
 mod tracks;
+mod v3;
 mod walk;
 
 use sextant_shard::ROW_ID;
 use smallvec::SmallVec;
 
 use super::{
-    columns::{ColumnId, Columns, Kind, Origin},
+    columns::{ColumnId, Columns},
+    format::LogFormat,
     masks::Masks,
     sightings::Sightings,
     template::{Templates, put_more, put_name, put_value, weight},
-    value,
 };
 pub(crate) use check::check_lines;
-use guard::Grain;
 pub(crate) use guard::{BLOCK_WEIGHT_MAX, Guard};
+use guard::{BlockGuard, Grain, NewTemplate};
+use metadata::MetadataWriter;
 use names::{Names, Word};
 use read::Form;
 use tracks::{Clock, Told, Tracks};
 use walk::Walk;
+
+/// The metadata of a row.
+type Pairs<'a> = SmallVec<(&'a str, &'a str), 32>;
 
 /// A value found in a line.
 #[derive(Clone, Copy, Debug)]
@@ -74,10 +83,16 @@ pub(crate) struct Split {
 pub(crate) struct Splitter {
     pub columns: Columns,
     pub templates: Templates,
+    pub metadata: MetadataWriter,
+    format: LogFormat,
+    guard: BlockGuard,
     key: Vec<u8>,
     found: Vec<Found>,
-    /// Metadata values that have their own column, with their index in the metadata.
+    /// The positions of the metadata that the template does not mention.
+    unlisted: Vec<usize>,
+    /// In format 3, metadata values that have their own column, with their index in the metadata.
     taken: Vec<(ColumnId, Value, usize)>,
+    /// In format 3, the other metadata.
     more: Vec<u8>,
     masks: Masks,
     names: Names,
@@ -92,11 +107,19 @@ pub(crate) struct Splitter {
 
 impl Splitter {
     pub fn new() -> Self {
+        Self::with_format(LogFormat::V4)
+    }
+
+    pub fn with_format(format: LogFormat) -> Self {
         Self {
             columns: Columns::new(),
             templates: Templates::default(),
+            metadata: MetadataWriter::default(),
+            format,
+            guard: BlockGuard::default(),
             key: Vec::new(),
             found: Vec::new(),
+            unlisted: Vec::new(),
             taken: Vec::new(),
             more: Vec::new(),
             masks: Masks::default(),
@@ -108,6 +131,19 @@ impl Splitter {
         }
     }
 
+    /// Begins a row group. `sample` has the metadata names of some of its rows.
+    pub fn begin_group<'a>(&mut self, sample: impl ExactSizeIterator<Item = impl Iterator<Item = &'a str>>) {
+        if self.format >= LogFormat::V4 {
+            self.metadata.begin_group(sample, &mut self.columns);
+        }
+    }
+
+    /// Ends a row group, and returns the columns that have values in it.
+    pub fn end_group(&mut self) -> Vec<ColumnId> {
+        MetadataWriter::end_group(&mut self.columns);
+        self.columns.filled()
+    }
+
     /// Adds a line as row `row` of the current row group. `metadata` must be sorted by name.
     pub fn push<'m>(
         &mut self,
@@ -117,7 +153,7 @@ impl Splitter {
         metadata: impl Iterator<Item = (&'m str, &'m str)>,
         guard: &mut Guard,
     ) -> Split {
-        let mut pairs: SmallVec<(&str, &str), 8> = SmallVec::new();
+        let mut pairs: Pairs<'_> = SmallVec::new();
         metadata.for_each(|pair| pairs.push(pair));
         let split = self.split(ts, line, &pairs, guard);
         let mut push = |column, value: &Value, text: &[u8]| match value {
@@ -132,6 +168,9 @@ impl Splitter {
         if let Some((_, id)) = pairs.iter().find(|(name, _)| *name == ROW_ID) {
             self.columns.push_text(self.columns.row_id, row, id.as_bytes());
         }
+        for &at in &self.unlisted {
+            self.metadata.push(row, pairs[at].0, pairs[at].1, &mut self.columns);
+        }
         if !self.more.is_empty() {
             self.columns.push_text(self.columns.more, row, &self.more);
         }
@@ -140,19 +179,51 @@ impl Splitter {
 
     /// Finds a line's template and values, without adding them to the columns.
     pub fn split(&mut self, ts: i64, line: &str, metadata: &[(&str, &str)], guard: &mut Guard) -> Split {
-        let mut grain = guard.next_line();
+        let (mut grain, mut may_follow) = (self.guard.next_line(guard, line.len()), true);
         loop {
-            let (dt, like) = self.walk(ts, line, grain);
-            let known = like.and_then(|like| self.tracks.template(like, metadata, line, &self.found));
-            if let Some(template) = known {
-                guard.hit(grain);
+            let (dt, like) = self.walk(ts, line, grain, std::mem::take(&mut may_follow));
+            let tried = if like.is_some() { Grain::Words } else { grain };
+            let known =
+                |s: &Self, metadata: &[(&str, &str)]| s.tracks.template(like?, metadata, line, &s.found);
+            let mut template = known(self, metadata);
+            let mut listed = None;
+            if template.is_none() && self.format >= LogFormat::V4 {
+                let listed = listed.insert(self.listed(line, metadata, tried));
+                template = known(self, listed);
+            }
+            if let Some(template) = template {
+                self.guard.hit(guard, tried);
                 return Split { template, dt };
             }
-            if let Some(template) = self.template(line, like, metadata, grain, guard) {
+            if let Some(template) =
+                self.template(line, like, listed.as_deref().unwrap_or(metadata), tried, guard)
+            {
                 return Split { template, dt };
             }
-            grain = grain.coarser();
+            grain = grain.max(tried.coarser());
         }
+    }
+
+    /// Returns the metadata that a walked line's template mentions, and records the positions of the rest.
+    #[inline(never)]
+    fn listed<'m>(&mut self, line: &str, metadata: &[(&'m str, &'m str)], grain: Grain) -> Pairs<'m> {
+        let bit = |length: usize| 1u64 << (length % 64);
+        let fields = self.found.iter().filter(|f| !self.columns.get(f.column).key.is_empty());
+        // Most values are ruled out by their length, without a look at each field.
+        let lengths = fields.fold(0, |lengths, f| lengths | bit((f.end - f.start) as usize));
+        let mut listed = Pairs::new();
+        for (at, &(name, text)) in metadata.iter().enumerate() {
+            let repeats = |f: &Found| is_repeated(f, &self.columns, line, name, text);
+            if name == ROW_ID
+                || (grain != Grain::Row && is_in_template(name, text))
+                || (lengths & bit(text.len()) != 0 && self.found.iter().any(repeats))
+            {
+                listed.push((name, text));
+            } else {
+                self.unlisted.push(at);
+            }
+        }
+        listed
     }
 
     /// Finds or creates the template of a walked line. Returns `None` if the guard refuses a new one.
@@ -169,14 +240,21 @@ impl Splitter {
             self.key.extend_from_slice(self.tracks.key(like));
         }
         let text_end = self.key.len();
-        self.metadata(line, metadata, grain);
+        self.put_metadata(line, metadata, grain);
         let Some(template) = self.templates.find(&self.key) else {
             self.names.learn(line.as_bytes(), &self.masks, &self.words);
-            let lines = self.new_keys.add(&self.key, 0);
-            let may = guard.mint(grain, weight(&self.key), lines, self.templates.weight());
+            let new = NewTemplate {
+                number: self.templates.len() as u32,
+                grain,
+                weight: weight(&self.key),
+                unproven_bytes: if like.is_some() { 0 } else { text_end },
+                lines: self.new_keys.add(&self.key, grain as u64),
+            };
+            let may = self.guard.mint(guard, &new, self.templates.weight());
             return may.then(|| self.templates.intern(&self.key).0);
         };
-        guard.hit(grain);
+        self.guard.hit(guard, grain);
+        self.guard.prove(template);
         match like {
             // Do not learn coarse templates, or other streams' lines would follow them.
             None if grain != Grain::Words => {}
@@ -191,20 +269,22 @@ impl Splitter {
         Some(template)
     }
 
-    /// Splits a line. Returns the offset of its timestamp and the ID of a matching earlier line. If there is no match,
-    /// writes the line's part of the key.
-    fn walk(&mut self, ts: i64, line: &str, grain: Grain) -> (i64, Option<u32>) {
+    /// Splits a line. Returns the offset of its timestamp and, if it `may_follow` one, the ID of a matching earlier
+    /// line. If there is no match, writes the line's part of the key.
+    fn walk(&mut self, ts: i64, line: &str, grain: Grain, may_follow: bool) -> (i64, Option<u32>) {
         self.key.clear();
         self.found.clear();
         self.words.clear();
+        self.unlisted.clear();
         self.taken.clear();
         self.more.clear();
         let (columns, key, found) = (&mut self.columns, &mut self.key, &mut self.found);
-        if matches!(grain, Grain::Words | Grain::Fields) {
+        // The first walk of a line follows, and its masks serve the others.
+        if may_follow {
             self.masks.read(line.as_bytes());
         }
         let mut walk = Walk::new(line, &self.masks, ts, columns, key, found, &self.names, &mut self.words);
-        let like = if grain == Grain::Words { walk.follow(&self.tracks) } else { None };
+        let like = if may_follow { walk.follow(&self.tracks) } else { None };
         match grain {
             _ if like.is_some() || line.is_empty() => {}
             Grain::Words | Grain::Fields => walk.run(grain == Grain::Fields),
@@ -229,7 +309,8 @@ impl Splitter {
         metadata.iter().map(told).collect()
     }
 
-    fn metadata(&mut self, line: &str, metadata: &[(&str, &str)], grain: Grain) {
+    /// Appends metadata to the key.
+    fn put_metadata(&mut self, line: &str, metadata: &[(&str, &str)], grain: Grain) {
         for (at, &(name, text)) in metadata.iter().enumerate() {
             let known = self.found.iter().copied().find(|f| is_repeated(f, &self.columns, line, name, text));
             if name == ROW_ID {
@@ -242,44 +323,13 @@ impl Splitter {
             } else if grain != Grain::Row && is_in_template(name, text) {
                 put_name(&mut self.key, name);
                 self.key.extend_from_slice(text.as_bytes());
-            } else if grain == Grain::Row || !self.own_column(at, name, text) {
-                self.more.push(if self.more.is_empty() { b'{' } else { b',' });
-                for (part, after) in [(name, b':'), (text, b' ')] {
-                    // Serializing a string cannot fail.
-                    let _ = serde_json::to_writer(&mut self.more, part);
-                    if after == b':' {
-                        self.more.push(after);
-                    }
-                }
+            } else if grain == Grain::Row || !self.put_in_column(at, name, text) {
+                self.put_in_more(name, text);
             }
         }
         if !self.more.is_empty() {
-            self.more.push(b'}');
             put_more(&mut self.key);
         }
-    }
-
-    /// Stores a metadata value in its own column. Returns `false` if no column is available.
-    fn own_column(&mut self, at: usize, name: &str, text: &str) -> bool {
-        let b = text.as_bytes();
-        let (kind, value, width) = if let Some((v, width)) = value::int(b) {
-            (Kind::Int, Value::Int(v), width)
-        } else if let Some(id) = value::hex(b) {
-            (Kind::Hex, Value::id(id), 0)
-        } else if let Some(id) = value::uuid(b) {
-            (Kind::Uuid, Value::id(id), 0)
-        } else {
-            (Kind::Text, Value::Text, 0)
-        };
-        // Names that differ only in punctuation share a column, which holds one value per row.
-        let is_free = |column: &ColumnId| self.taken.iter().all(|taken| taken.0 != *column);
-        let Some(column) = self.columns.keyed(Origin::Metadata, name, kind).filter(is_free) else {
-            return false;
-        };
-        self.taken.push((column, value, at));
-        put_name(&mut self.key, name);
-        put_value(&mut self.key, column, width);
-        true
     }
 }
 
@@ -446,13 +496,53 @@ mod tests {
             ),
             (Grain::Fields, [(json, coarse), ("a=1 cache miss", "<rest>")]),
         ] {
-            while guard.mint(grain, 1, 1, 0) {}
+            guard.spend(grain);
             for (line, template) in table {
                 assert_eq!(split_by(&mut s, line, &mut guard).0, template);
             }
         }
         split_by(&mut s, json, &mut guard);
         assert!(split_by(&mut s, json, &mut guard).0.contains("cache miss"), "it came again and again");
+    }
+
+    /// About 1,400 bytes of words that no other `seed` gives.
+    fn long_line(seed: u64) -> String {
+        let word = |i: u64| {
+            let bytes = xxhash_rust::xxh3::xxh3_64(&(seed << 16 | i).to_le_bytes()).to_le_bytes();
+            String::from_iter(bytes[..6].iter().map(|b| char::from(b'g' + b % 20)))
+        };
+        Vec::from_iter((0..200).map(word)).join(" ")
+    }
+
+    #[test]
+    fn long_templates_are_made_as_long_as_they_recur() {
+        let mut s = Splitter::new();
+        for seed in (0..200).flat_map(|seed| [seed; 2]) {
+            assert_ne!(split_by(&mut s, &long_line(seed), &mut Guard::default()).0, "<rest>");
+        }
+        let (mut s, mut guard) = (Splitter::new(), Guard::default());
+        (0..200).for_each(|seed| _ = split_by(&mut s, &long_line(seed), &mut guard));
+        assert!(s.templates.len() < 30, "{}", s.templates.len());
+        let again = Vec::from_iter((0..100).map(|_| split_by(&mut s, &long_line(999), &mut guard).0));
+        assert_ne!(again[99], "<rest>");
+    }
+
+    #[test]
+    fn lines_that_keep_missing_are_seldom_walked_also_in_short_streams() {
+        for lines_per_stream in [1, 3, 1000] {
+            let (mut s, mut guard, mut walked) = (Splitter::new(), Guard::default(), 0);
+            (0..2).for_each(|n| _ = split_by(&mut s, &format!("paid {n} times"), &mut Guard::default()));
+            for seed in 0..1000 {
+                if seed % lines_per_stream == 0 {
+                    guard = Guard::default();
+                }
+                let (line, seen) = (long_line(seed), s.new_keys.len());
+                split_by(&mut s, &line, &mut guard);
+                walked += usize::from(s.new_keys.len() > seen);
+            }
+            assert!(walked < 120, "{walked} with {lines_per_stream} lines in a stream");
+            assert_eq!(split_by(&mut s, "paid 7 times", &mut guard).0, "paid <n0> times");
+        }
     }
 
     #[test]
@@ -476,7 +566,7 @@ mod tests {
 
     #[test]
     fn a_name_that_fits_no_template_goes_with_the_other_metadata() {
-        let mut s = Splitter::new();
+        let mut s = Splitter::with_format(LogFormat::V3);
         let name = format!("user{}", "_".repeat(70_000));
         s.push(0, 0, r#"{"user":17}"#, [(&*name, "17")].into_iter(), &mut Guard::default());
         assert_eq!(s.more, format!(r#"{{"{name}":"17"}}"#).into_bytes());
@@ -491,11 +581,7 @@ mod tests {
         s.push(0, 0, line, metadata.into_iter(), &mut Guard::default());
         let text = s.templates.text(0, &|id| usize::from(id));
         let values: Vec<_> = text.metadata.iter().map(|(_, v)| v.clone()).collect();
-        assert!(
-            text.line.contains(&values[0])
-                && text.line.contains(&values[2])
-                && !text.line.contains(&values[1])
-        );
+        assert!(values.len() == 2 && values.iter().all(|value| text.line.contains(value)), "{text:?}");
         assert_eq!(s.columns.filled().len(), 3);
     }
 }

@@ -22,7 +22,12 @@ use parquet::{
 };
 use sextant_storage::{Result, StorageError, Uploaded};
 
-use super::{encode::ColumnEncoder, format::FORMAT_KEY, write::LogBlockOptions};
+use super::{
+    encode::ColumnEncoder,
+    format::FORMAT_KEY,
+    metadata::{FILLED_KEY, encode_filled},
+    write::LogBlockOptions,
+};
 
 /// Present if no two rows of the block are equal. Older merges kept equal rows in different row groups.
 pub(crate) const DISTINCT_KEY: &str = "sextant.logs.distinct";
@@ -96,8 +101,11 @@ impl Assembly {
         // Preallocate, because a growing buffer can use up to three times its size.
         let bytes: u64 = groups.iter().flat_map(|g| &g.chunks).map(|(_, c)| c.close.bytes_written).sum();
         let out = Vec::with_capacity(usize::try_from(bytes + bytes / 32).unwrap_or(0) + FOOTER_BYTES);
-        let file =
+        let mut file =
             SerializedFileWriter::new(out, parquet.root_schema_ptr(), properties).map_err(write_error)?;
+        if let Some(filled) = encode_filled(fields.iter().map(|field| field.name().as_str()), groups) {
+            file.append_key_value_metadata(KeyValue::new(FILLED_KEY.to_owned(), filled));
+        }
         Ok(Self { fields, file })
     }
 

@@ -23,6 +23,11 @@ pub(crate) fn int(b: &[u8]) -> Option<(i64, u8)> {
     Some((value, width))
 }
 
+/// Parses an unsigned integer without leading zeros.
+pub(crate) fn plain_int(b: &[u8]) -> Option<i64> {
+    int(b).filter(|(_, width)| *width == 0).map(|(n, _)| n)
+}
+
 /// Parses a decimal with one to six places, in millionths. The width is nonzero if it has trailing zeros; see
 /// [`PLACES`].
 pub(crate) fn decimal(b: &[u8]) -> Option<(i64, u8)> {
@@ -110,7 +115,7 @@ pub(crate) fn address_at(text: &[u8]) -> Option<(usize, i64)> {
 
 /// Parses an IPv4 octet without leading zeros.
 fn octet(b: &[u8]) -> Option<i64> {
-    int(b).filter(|(n, width)| *n <= 255 && *width == 0).map(|(n, _)| n)
+    plain_int(b).filter(|n| *n <= 255)
 }
 
 /// Appends an IPv4 address.

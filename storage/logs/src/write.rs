@@ -20,6 +20,7 @@ use super::{
     duplicates::row_hash,
     encode::{ColumnEncoder, Values},
     format::LogFormat,
+    metadata::is_metadata,
     minutes::MinuteCounter,
     opening::Opening,
     pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
@@ -205,6 +206,13 @@ fn remove_repeated<S: LogSource>(source: &S, rows: &mut Vec<LogRow>) {
     });
 }
 
+/// Rows from all parts of a row group. They are unevenly spaced, because programs write lines in cycles.
+fn sample(rows: &[LogRow]) -> impl ExactSizeIterator<Item = &LogRow> {
+    const ROWS_MAX: usize = 1024;
+    let parts = rows.chunks(rows.len().div_ceil(ROWS_MAX).max(1)).enumerate();
+    parts.map(|(i, part)| &part[(i.wrapping_mul(0x9e37_79b9) >> 16) % part.len()])
+}
+
 /// Number of lines prefetched at a time.
 const AHEAD: usize = 64;
 
@@ -240,7 +248,7 @@ pub(super) struct Writer {
 impl Writer {
     pub fn new(streams: Vec<Labels>, options: &LogBlockOptions) -> Result<Self> {
         Ok(Self {
-            splitter: Splitter::new(),
+            splitter: Splitter::with_format(options.format),
             guards: vec![Guard::default(); streams.len()],
             streams: streams.into_iter().map(StreamRows::new).collect(),
             encoder: ColumnEncoder::new(options)?,
@@ -303,6 +311,7 @@ impl Writer {
         if bytes > GROUP_BYTES && rows.len() > 1 {
             return self.groups_of(source, rows, bytes.div_ceil(GROUP_BYTES).min(rows.len()));
         }
+        self.splitter.begin_group(sample(rows).map(|row| source.metadata(row).map(|(name, _)| name)));
         self.group(source, rows)
     }
 
@@ -348,7 +357,7 @@ impl Writer {
         }
         let (group, mut has_long_text) = (self.runs.len() as u32, vec![false; n]);
         let line = |row: u32| source.line(&rows[row as usize]);
-        for id in self.splitter.columns.filled() {
+        for id in self.splitter.end_group() {
             self.use_column(id);
             let column = self.splitter.columns.get(id);
             let field = Arc::new(column.field());
@@ -407,11 +416,13 @@ impl Writer {
         }
     }
 
-    /// The columns that have values, and their fields.
+    /// The columns that have values, and their fields. Those that no template mentions are last.
     fn used_columns(&self) -> (Vec<u16>, Vec<FieldRef>) {
         let columns = &self.splitter.columns;
         let used = (0..columns.len() as u16).filter(|&id| self.used.get(usize::from(id)) == Some(&true));
-        used.map(|id| (id, Arc::new(columns.get(id).field()))).unzip()
+        let mut used = Vec::from_iter(used);
+        used.sort_by_key(|&id| is_metadata(&columns.get(id).name));
+        used.into_iter().map(|id| (id, Arc::new(columns.get(id).field()))).unzip()
     }
 
     /// Begins the line table. The caller adds the row groups.

@@ -8,7 +8,11 @@ use sextant_logql_pipeline::Pipeline;
 use sextant_storage::ReadRanges;
 use sextant_storage_logs::{LogBlockReader, LogCandidates, PartialLines, Run};
 
-use crate::{alike::wanted, plan::keeps_all, scan::Stored};
+use crate::{
+    alike::{wanted, wanted_values},
+    plan::keeps_all,
+    scan::Stored,
+};
 
 /// A leaf with its compiled stages.
 pub(super) struct Compiled {
@@ -68,13 +72,13 @@ impl Compiled {
     ) -> Option<Arc<PartialLines>> {
         let (leaf, rest) = (&self.leaf, self.rest_for(candidates));
         let pipeline = rest.unwrap_or(&self.pipeline);
-        if leaf.needs_text || pipeline.looks_at(&[]).is_none() {
-            return None;
-        }
+        let values = wanted_values(pipeline).filter(|_| !leaf.needs_text)?;
         // Concurrent callers wait, because computing it again would take as long.
         let make = || {
             let key = format!("{:?}", (&leaf.log.stages, &leaf.unwrap, &leaf.labels, rest.is_some()));
-            block.cached_partial_lines(&key, |line, metadata| wanted(pipeline, line, metadata))
+            block.cached_partial_lines(&key, &values, |line, metadata| {
+                wanted(pipeline, &values, line, metadata)
+            })
         };
         Some(known.get_or_init(make).clone())
     }

@@ -11,6 +11,7 @@ mod lines;
 mod long_text;
 mod many_streams;
 mod memory;
+mod metadata;
 mod neighbours;
 mod remote;
 mod scope;

@@ -2,7 +2,9 @@
 
 use sextant_model::{Labels, MatchOp, Matcher};
 use sextant_storage::{BlockFiles, ReadStats, footer_in, names};
-use sextant_storage_logs::{AnyText, LogBlockOptions, LogSearch, merge_log_blocks, write_log_block};
+use sextant_storage_logs::{
+    AnyText, LogBlockOptions, LogFormat, LogSearch, merge_log_blocks, write_log_block,
+};
 
 use crate::{
     deletions::tombstone,
@@ -81,14 +83,16 @@ async fn messages_that_come_once_make_few_templates_and_fields_keep_their_column
 }
 
 #[tokio::test]
-async fn metadata_in_ever_new_combinations_makes_few_templates() {
+async fn metadata_in_ever_new_combinations_makes_no_templates() {
     let (mut lines, mut r) = (made(ROWS, |_, _| "done".to_owned()), Random(2));
     for row in &mut lines.rows {
         row.stream = 0;
         row.metadata =
             ('a'..='z').filter(|_| r.below(3) == 0).map(|name| (name.into(), "1".into())).collect();
     }
-    let templates = open(&merged(&lines, ROWS).await).await.patterns().len();
+    assert_eq!(open(&merged(&lines, ROWS).await).await.patterns(), ["done"]);
+    let options = LogBlockOptions { format: LogFormat::V3, ..LogBlockOptions::default() };
+    let templates = open(&write_log_block(&lines, &options).unwrap().unwrap()).await.patterns().len();
     assert!(templates < 400, "{templates}");
 }
 

@@ -6,8 +6,8 @@ use sextant_model::{Labels, Matcher, TenantId};
 use sextant_relabel::Condition;
 use sextant_storage::{BlockCache, BlockFiles, ReadStats, StoreOptions, Tombstone, open_store, upload_block};
 use sextant_storage_logs::{
-    AnyText, LogBlockOptions, LogBlockReader, LogCandidates, LogNeeds, LogRow, LogSearch, LogSource,
-    MetadataBuf, write_log_block,
+    AnyText, LogBlockOptions, LogBlockReader, LogCandidates, LogFormat, LogNeeds, LogRow, LogSearch,
+    LogSource, MetadataBuf, merge_log_blocks, write_log_block,
 };
 
 /// Lines in memory.
@@ -436,12 +436,26 @@ async fn a_number_is_found_as_it_is_written() {
 
 /// Runs `lines.sql` in DuckDB, in a directory with only the block.
 #[sextant_testkit::needs(python = "duckdb")]
-#[test]
-fn the_statement_in_the_block_gives_every_line_back() {
-    let mut lines = lines(5, 6000);
+#[tokio::test]
+async fn the_statement_in_the_block_gives_every_line_back() {
+    let mut lines = lines(5, 23_000);
     // DuckDB strings cannot contain this character.
     lines.rows.retain(|l| !l.text.contains('\0'));
-    let files = write_log_block(&lines, &LogBlockOptions::default()).unwrap().unwrap();
+    for (i, row) in lines.rows.iter_mut().enumerate().filter(|(i, _)| i % 3 == 0) {
+        let uuid = format!("{i:08x}-16cd-43dd-8448-eb211c80319c");
+        let own = [("Pod", "007"), ("a'\"%41+ü", "{0}"), ("n", &i.to_string()), ("uuid", &uuid)];
+        row.metadata.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        row.metadata.push((format!("rare\x1f{}", i % 1000), format!("\x1e{i}\x1d#\x1f")));
+        row.metadata.sort();
+    }
+    // The merge copies the row group of format 3.
+    let mut blocks = Vec::new();
+    for (rows, format) in lines.rows.chunks(18_000).zip([LogFormat::V3, LogFormat::V4]) {
+        let part = Lines { streams: lines.streams.clone(), rows: rows.to_vec() };
+        let options = LogBlockOptions { format, ..LogBlockOptions::default() };
+        blocks.push(open(&write_log_block(&part, &options).unwrap().unwrap()).await);
+    }
+    let files = merge_log_blocks(&Vec::from_iter(&blocks), 1, None).await.unwrap().unwrap();
     let dir = tempfile::tempdir().unwrap();
     for (name, bytes) in &files.objects {
         std::fs::write(dir.path().join(name), bytes).unwrap();

@@ -18,6 +18,7 @@ use crate::{
     LogBlockReader,
     columns::ColumnId,
     encode::page_stats,
+    metadata::is_metadata,
     pages::{GROUP_PAGES, GROUP_ROWS},
     read::TEMPLATE,
     render::Template,
@@ -45,7 +46,9 @@ impl Writer {
         copied: &[bool],
     ) -> Option<Numbers<'a>> {
         let (opened, splitter) = (&block.opened, &mut self.splitter);
-        if !splitter.columns.has_room_for(opened.columns.iter().map(String::as_str)) {
+        if !splitter.columns.has_room_for(opened.columns.iter().map(String::as_str))
+            || !splitter.metadata.import(&opened.metadata, &mut splitter.columns)
+        {
             return None;
         }
         let columns =
@@ -99,7 +102,14 @@ impl Writer {
                     _ => continue,
                 }
             } else {
-                let id = numbers.columns[i - FIXED.len()];
+                let (opened, value) = (&block.opened, i - FIXED.len());
+                // The output records a metadata column as filled if the row group has a chunk for it.
+                if is_metadata(&opened.columns[value])
+                    && opened.metadata.of_group(g).binary_search(&value).is_err()
+                {
+                    continue;
+                }
+                let id = numbers.columns[value];
                 self.use_column(id);
                 self.splitter.columns.get(id).field()
             };

@@ -1,5 +1,7 @@
 //! Merges of blocks with duplicate, tied and expired rows, in a small pool.
 
+mod metadata;
+
 use std::collections::{BTreeMap, HashSet};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -21,10 +23,15 @@ fn rows(numbers: std::ops::Range<i64>, id: &str) -> Vec<Row> {
 }
 
 async fn open(files: BlockFiles) -> LogBlockReader {
+    open_with(files, BlockCache::new(0)).await
+}
+
+async fn open_with(files: BlockFiles, cache: Arc<BlockCache>) -> LogBlockReader {
     let (store, tenant) = (open_store("memory://", &StoreOptions::default()).unwrap(), TenantId::anonymous());
     upload_block(&store, &tenant, &files).await.unwrap();
-    let (meta, cache) = (Arc::new(files.meta), BlockCache::new(0));
-    LogBlockReader::open(store, &tenant, meta, &[], cache, &ReadStats::default()).await.unwrap()
+    LogBlockReader::open(store, &tenant, Arc::new(files.meta), &[], cache, &ReadStats::default())
+        .await
+        .unwrap()
 }
 
 async fn block(groups: &[Vec<Row>]) -> LogBlockReader {

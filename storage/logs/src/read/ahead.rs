@@ -15,6 +15,8 @@ use crate::{Deleted, FieldCandidates, PartialLines, Run, table::FIXED};
 pub struct LogColumns {
     /// Without the timestamps.
     leaves: Vec<usize>,
+    /// By row group, the indexes of further columns.
+    metadata: Vec<Vec<usize>>,
     /// Whether a search or a limit may leave few rows. Only the read itself then knows which of a long text's pages it needs.
     is_selective: bool,
     /// Whether a word index decides what is read of a row group that has one.
@@ -34,6 +36,23 @@ impl LogBlockReader {
         candidates: Option<&LogCandidates>,
         fields: &[FieldCandidates],
     ) -> LogColumns {
+        let of_group = |group: usize| {
+            let mut columns = match partial {
+                Some(partial) => {
+                    self.wanted_holders(partial.names(), group).map(|(_, at)| at.column).collect()
+                }
+                None => self.opened.metadata.of_group(group).to_vec(),
+            };
+            columns.extend(fields.iter().flat_map(|field| field.metadata_columns(self, group)));
+            Vec::from_iter(columns.into_iter().map(|column| FIXED.len() + column))
+        };
+        let metadata = (0..self.groups().len()).map(of_group).collect();
+        if candidates.is_none()
+            && partial.is_some_and(|partial| !partial.needs_templates())
+            && fields.iter().all(|field| !field.needs_templates())
+        {
+            return LogColumns { metadata, is_selective: !fields.is_empty(), ..LogColumns::default() };
+        }
         let (mut used, mut leaves) = (vec![false; self.opened.columns.len()], vec![TEMPLATE, DISTANCE]);
         for (number, template) in self.opened.templates.iter().enumerate() {
             match partial {
@@ -50,7 +69,12 @@ impl LogBlockReader {
             leaves.extend(rows.columns_filtered(candidates, &candidates.templates).0);
         }
         let is_search = candidates.is_some();
-        LogColumns { leaves, is_selective: is_search || partial.is_none() || !fields.is_empty(), is_search }
+        LogColumns {
+            leaves,
+            metadata,
+            is_selective: is_search || partial.is_none() || !fields.is_empty(),
+            is_search,
+        }
     }
 
     /// Adds the pages of some columns that hold `runs`.
@@ -66,10 +90,12 @@ impl LogBlockReader {
             return self.whole_ranges(group, runs, out);
         }
         // Some of the columns are never read, so never cached. The first tells whether the rows were read before.
-        let first = self.pages(group, runs, std::iter::once(*columns.leaves.first().unwrap_or(&TIME)));
+        let leaves =
+            || columns.leaves.iter().chain(columns.metadata.get(group).into_iter().flatten()).copied();
+        let first = self.pages(group, runs, std::iter::once(leaves().next().unwrap_or(TIME)));
         let key = |offset: u64| CacheKey::Page(self.meta().id, offset.cast_signed());
         if !first.iter().any(|page| out.has_decoded(&self.objects, &key(page.start))) {
-            let leaves = [TIME].into_iter().chain(columns.leaves.iter().copied());
+            let leaves = [TIME].into_iter().chain(leaves());
             let leaves = leaves.filter(|leaf| !(columns.is_selective && self.is_halved(group, *leaf)));
             out.add(&self.objects, names::LINES, self.pages(group, runs, leaves));
         }

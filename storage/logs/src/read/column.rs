@@ -132,6 +132,13 @@ impl Column {
         page.own().or(self.dictionary.as_deref())
     }
 
+    /// Returns a row's string, or `None` if it is null.
+    #[inline]
+    pub fn text(&self, row: usize) -> Option<&str> {
+        let code = Some(self.code(row)).filter(|code| *code != NO_CODE)?;
+        Some(self.values(row)?.text(code as usize))
+    }
+
     /// Whether any value may contain the search string.
     pub fn may_have(&self, text: &SoughtValue) -> bool {
         let own = self.pages.iter().flatten().filter_map(|page| page.own());

@@ -131,8 +131,16 @@ impl LogBlockReader {
         }
         if candidates.pages.of_group(group) != 0 {
             let spans = spans_of(others.iter());
-            let read =
-                self.read_by_templates(group, &spans, Some(candidates), true, false, &|_, _, _| false, stats);
+            let read = self.read_by_templates(
+                group,
+                &spans,
+                Some(candidates),
+                true,
+                false,
+                &|_, _, _| false,
+                &[],
+                stats,
+            );
             if let Some(read) = Box::pin(read).await? {
                 let rows = spans.iter().flat_map(|span| read.positions(span));
                 found.extend(rows.filter(|i| read.matches(*i, candidates) != Some(false)).map(|i| i as u32));
@@ -153,7 +161,7 @@ impl LogBlockReader {
         let mark = |_: usize, template: &Template, used: &mut [bool]| mark_line(template, used);
         for first in (0..GROUP_PAGES).map(|page| page * PAGE_ROWS as u32) {
             let spans = spans_of(rows.range(first..first + PAGE_ROWS as u32));
-            let read = self.read_by_templates(group, &spans, None, true, false, &mark, stats);
+            let read = self.read_by_templates(group, &spans, None, true, false, &mark, &[], stats);
             let Some(read) = Box::pin(read).await? else { continue };
             let is_accepted = |i: &usize| {
                 read.line(*i, &mut line);

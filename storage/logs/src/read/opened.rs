@@ -15,6 +15,7 @@ use crate::{
     columns::Kind,
     describe::read_templates,
     format::{FORMAT_KEY, LogFormat},
+    metadata::{FILLED_KEY, MetadataColumns},
     opening::Opening,
     render::Template,
     search::TemplateIndex,
@@ -41,8 +42,9 @@ pub(crate) struct OpenedLines {
     pub kinds: Vec<Kind>,
     /// The character class of each column's values.
     pub holds: Vec<Holds>,
-    /// The column for metadata that has no column of its own.
+    /// The column for metadata that has no column of its own, in row groups of format 3.
     pub more: Option<usize>,
+    pub metadata: MetadataColumns,
     pub streams: StreamTable,
     pub templates: Vec<Template>,
     pub index: TemplateIndex,
@@ -85,6 +87,7 @@ impl OpenedLines {
         let mut pairs = lines.file_metadata().key_value_metadata().into_iter().flatten();
         let is_distinct = objects.meta().level == 0 || pairs.clone().any(|p| p.key == DISTINCT_KEY);
         let is_folded = pairs.clone().any(|p| p.key == FOLDED_KEY);
+        let filled = pairs.clone().find(|p| p.key == FILLED_KEY).and_then(|p| p.value.as_deref());
         let version = pairs.find(|p| p.key == FORMAT_KEY).and_then(|p| p.value.as_deref()).unwrap_or("none");
         let format = LogFormat::parse(version).ok_or_else(|| {
             objects.nonsense(names::LINES, format!("has format {version}, which this release cannot read"))
@@ -108,7 +111,10 @@ impl OpenedLines {
             .ok_or_else(|| objects.nonsense(names::TEMPLATES, "template is not a valid format string"))?;
         let index = TemplateIndex::new(&templates, |piece| part_of(piece, &holds));
         let memory = memory + index.memory() + templates.iter().map(Template::memory).sum::<usize>();
-        let memory = memory + streams.memory();
+        let metadata = MetadataColumns::new(&columns, filled, &templates).ok_or_else(|| {
+            objects.nonsense(names::LINES, format!("{FILLED_KEY} does not fit the columns"))
+        })?;
+        let memory = memory + streams.memory() + metadata.memory();
         let opened = Arc::new(Self {
             is_distinct,
             is_folded,
@@ -120,6 +126,7 @@ impl OpenedLines {
             kinds,
             holds,
             more,
+            metadata,
             streams,
             templates,
             index,

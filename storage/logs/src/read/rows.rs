@@ -3,12 +3,13 @@
 mod filter;
 mod ids;
 mod length;
+mod metadata;
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
-
-use sextant_shard::ROW_ID;
+use std::{ops::Range, sync::Arc};
 
 pub(crate) use self::filter::FilteredTemplates;
+pub use self::metadata::MetadataBuf;
+use self::metadata::NameValues;
 
 use super::{Column, LogCandidates, Numbers, TIME, opened::OpenedLines, pages_of};
 use crate::{
@@ -45,6 +46,8 @@ pub struct LogRows {
     dt: Column,
     /// By column index. Columns that were not read are empty.
     columns: Vec<Column>,
+    /// The wanted metadata of a partial read, as far as metadata columns have it.
+    names: Vec<NameValues>,
     /// Flags the deleted or filtered rows. Empty if there are none.
     gone: Arc<Vec<bool>>,
     /// Whether a word index has chosen the rows, so that their templates say nothing about the search.
@@ -77,6 +80,7 @@ impl LogRows {
             templates: Default::default(),
             dt: Column::default(),
             columns: Vec::new(),
+            names: Vec::new(),
             gone: Arc::default(),
             is_matched: false,
         }
@@ -170,7 +174,7 @@ impl LogRows {
                 self.time = column;
                 continue;
             }
-            if is_many && count != usize::MAX {
+            if is_many {
                 column.decode(&wanted);
             }
             match leaf.checked_sub(FIXED.len()) {
@@ -258,6 +262,11 @@ impl LogRows {
     /// Whether any rows are deleted or filtered out.
     pub fn has_gaps(&self) -> bool {
         !self.gone.is_empty()
+    }
+
+    /// Whether the template column was read.
+    pub(crate) fn has_templates(&self) -> bool {
+        self.templates.iter().any(|page| !page.all().is_empty())
     }
 
     /// Returns the first row and the pattern IDs of each loaded part of a range. Includes deleted and filtered rows.
@@ -425,76 +434,5 @@ impl LogRows {
         if let Some(template) = self.template(i).and_then(|t| self.opened.templates.get(t)) {
             self.row(i).write(&template.line, out);
         }
-    }
-
-    /// Sets `out` to a row's metadata, sorted by name and without the row ID.
-    pub fn metadata(&self, i: usize, out: &mut MetadataBuf) {
-        out.clear();
-        let Some(template) = self.template(i).and_then(|t| self.opened.templates.get(t)) else { return };
-        let row = self.row(i);
-        row.write(&template.row_id, &mut out.row_id);
-        for (name, value) in &template.metadata {
-            out.text.push_str(name);
-            out.ends.push(out.text.len());
-            row.write(value, &mut out.text);
-            out.ends.push(out.text.len());
-        }
-        if template.more
-            && let Some(column) = self.opened.more
-        {
-            let mut text = String::new();
-            row.write(&[Piece::Value { column, width: 0 }], &mut text);
-            let mut pairs: BTreeMap<String, String> = serde_json::from_str(&text).unwrap_or_default();
-            // A merge by an older release may have moved the id here.
-            out.row_id.extend(pairs.remove(ROW_ID));
-            // Sort by name, regardless of which column holds a pair.
-            pairs.extend(out.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())));
-            out.text.clear();
-            out.ends.clear();
-            for part in pairs.iter().flat_map(|(k, v)| [k, v]) {
-                out.text.push_str(part);
-                out.ends.push(out.text.len());
-            }
-        }
-    }
-}
-
-/// A reusable buffer for one row's metadata.
-#[derive(Debug, Default)]
-pub struct MetadataBuf {
-    text: String,
-    ends: Vec<usize>,
-    row_id: String,
-}
-
-impl MetadataBuf {
-    pub(crate) fn clear(&mut self) {
-        self.text.clear();
-        self.ends.clear();
-        self.row_id.clear();
-    }
-
-    /// The pairs including the row id, for rows from [`super::LogBlockReader::read_whole`].
-    pub(crate) fn stored_pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        let id = (!self.row_id.is_empty()).then_some((ROW_ID, self.row_id.as_str()));
-        let is_before = |(name, _): &(&str, &str)| *name < ROW_ID;
-        self.pairs().take_while(is_before).chain(id).chain(self.pairs().skip_while(is_before))
-    }
-
-    /// Adds a pair. The closure appends the value to the buffer.
-    pub(crate) fn push(&mut self, name: &str, value: impl FnOnce(&mut String)) {
-        self.text.push_str(name);
-        self.ends.push(self.text.len());
-        value(&mut self.text);
-        self.ends.push(self.text.len());
-    }
-
-    /// Names and values.
-    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> + Clone {
-        let part = |i: usize| {
-            let from = i.checked_sub(1).map_or(0, |b| self.ends[b]);
-            self.text.get(from..self.ends[i]).unwrap_or_default()
-        };
-        (0..self.ends.len() / 2).map(move |i| (part(i * 2), part(i * 2 + 1)))
     }
 }

@@ -45,6 +45,9 @@ impl LogBlockReader {
                 self.mark_needed(template, needs, &mut used[page]);
             }
         }
+        for (_, used) in used.iter_mut().enumerate().filter(|(page, _)| pages & 1 << page != 0) {
+            self.opened.metadata.of_group(group).iter().for_each(|&column| used[column] = true);
+        }
         let pages_with =
             |column: usize| used.iter().rev().fold(0, |pages, page| pages << 1 | u8::from(page[column]));
         let values = (0..self.opened.columns.len()).map(|column| (FIXED.len() + column, pages_with(column)));

@@ -3,6 +3,7 @@
 //! A field is metadata, or a value that a parser extracts from the line. In the second case the value appears in the
 //! line, verbatim or escaped. The sidecar gives the candidate pages for both cases. Each template then determines which
 //! columns can hold the value, and those are compared in stored form: numbers with numbers, strings with a dictionary.
+//! A [metadata column](crate::metadata) needs no template, and yields exactly the rows with the value.
 //!
 //! There are no false negatives. False positives are possible, so the caller must check each returned row.
 
@@ -24,8 +25,9 @@ use super::{AnyText, LogSearch, Lookup, TemplateMatch, find_any};
 use crate::{
     columns::Kind,
     format::LogFormat,
+    metadata::{Holder, shared::NameFinder},
     pages::{GROUP_PAGES, PAGE_ROWS, PageSet},
-    read::{self, LogBlockReader, TEMPLATE, Typed},
+    read::{self, Column, LogBlockReader, TEMPLATE, Typed},
     render::Template,
     table::FIXED,
     template::Piece,
@@ -68,6 +70,8 @@ pub struct FieldCandidates {
     search: Arc<FieldSearch>,
     pages: PageSet,
     may_be_metadata: bool,
+    /// Whether the value may be elsewhere than in a metadata column.
+    needs_templates: bool,
     /// The result of the line search for each template. Empty if unknown.
     in_lines: Vec<TemplateMatch>,
     /// By template, computed on demand.
@@ -176,6 +180,51 @@ impl FieldSearch {
         }
     }
 
+    /// Returns the positions of the values of a metadata column that have exactly this name and value.
+    fn equal_positions(&self, values: &Typed, holder: Holder, kind: Kind) -> Vec<u32> {
+        let (all, text) = (0..values.len() as u32, |i: &u32| values.text(*i as usize));
+        match kind {
+            _ if holder.is_shared => {
+                let name = NameFinder::new(&self.name);
+                let mut found = name.positions(values);
+                found.retain(|i| name.value(text(i)).is_some_and(|value| value == self.value));
+                found
+            }
+            Kind::Text => all.filter(|i| text(i) == self.value).collect(),
+            Kind::Int => {
+                let number = value::plain_int(self.value.as_bytes());
+                all.filter(|i| values.int(*i as usize) == number).collect()
+            }
+            _ => self.positions(values, kind),
+        }
+    }
+
+    /// The metadata column of a row group that may have the name with the value. `None` for a [`Mention`].
+    fn holder(&self, block: &LogBlockReader, group: usize) -> Option<Holder> {
+        let (opened, text) = (&block.opened, self.value.as_bytes());
+        let fits = |holder: &Holder| match opened.kinds[holder.column] {
+            Kind::Int => value::plain_int(text).is_some(),
+            Kind::Hex => value::hex(text).is_some(),
+            Kind::Uuid => value::uuid(text).is_some(),
+            _ => true,
+        };
+        opened.metadata.holder(&self.name, group).filter(|holder| self.mention.is_none() && fits(holder))
+    }
+
+    /// The metadata columns of a row group that may have the value.
+    fn metadata_columns(&self, block: &LogBlockReader, group: usize) -> Vec<usize> {
+        let all = block.opened.metadata.of_group(group).iter().copied();
+        match self.mention {
+            Some(_) => all.filter(|column| self.fits(block.opened.kinds[*column])).collect(),
+            None => self.holder(block, group).into_iter().map(|holder| holder.column).collect(),
+        }
+    }
+
+    /// Whether a template's metadata may have the value.
+    fn may_be_in_templates(&self, block: &LogBlockReader) -> bool {
+        self.mention.is_some() || block.opened.metadata.may_be_in_templates(&self.name)
+    }
+
     /// Where a template's metadata may have the value.
     fn in_metadata(&self, template: &Template, block: &LogBlockReader) -> Place {
         if let Some(mention) = &self.mention {
@@ -234,7 +283,17 @@ impl FieldSearch {
         let mut pages = PageSet::none(block.groups().len());
         let fits: Vec<bool> = opened.kinds.iter().map(|kind| self.fits(*kind)).collect();
         let (mut in_texts, mut in_ids) = (false, false);
-        let templates = opened.templates.iter().zip(&opened.outline.templates);
+        for group in 0..block.groups().len() {
+            for column in self.metadata_columns(block, group) {
+                match opened.kinds[column] {
+                    Kind::Text => in_texts = true,
+                    Kind::Hex | Kind::Uuid => in_ids = true,
+                    _ => pages.insert_group(group as u32),
+                }
+            }
+        }
+        let templates = if self.may_be_in_templates(block) { &opened.templates[..] } else { &[] };
+        let templates = templates.iter().zip(&opened.outline.templates);
         for (template, at) in templates.filter(|(t, _)| t.more || !t.metadata.is_empty()) {
             if let Place::Columns(columns) = self.in_metadata(template, block) {
                 for column in columns.into_iter().filter(|c| fits.get(*c) == Some(&true)) {
@@ -289,9 +348,21 @@ impl FieldCandidates {
             .then(|| AnyText { texts: self.search.texts.clone(), ..AnyText::default() })
     }
 
+    /// Whether [`LogBlockReader::rows_with_field`] reads the templates of rows.
+    pub(crate) fn needs_templates(&self) -> bool {
+        self.needs_templates
+    }
+
+    /// The metadata columns that [`LogBlockReader::rows_with_field`] reads of a row group.
+    pub(crate) fn metadata_columns(&self, block: &LogBlockReader, group: usize) -> Vec<usize> {
+        self.search.metadata_columns(block, group)
+    }
+
     /// Marks the columns that [`LogBlockReader::rows_with_field`] reads for a template.
     pub(crate) fn mark(&self, template: usize, block: &LogBlockReader, used: &mut [bool]) {
-        if let Some(Place::Columns(columns)) = self.place(template, block) {
+        if self.needs_templates
+            && let Some(Place::Columns(columns)) = self.place(template, block)
+        {
             columns.iter().for_each(|&column| used[column] = true);
         }
     }
@@ -355,6 +426,8 @@ impl LogBlockReader {
             search: search.clone(),
             pages,
             may_be_metadata,
+            needs_templates: !matches!(search.source, FieldSource::Metadata)
+                || search.may_be_in_templates(self),
             in_lines,
             places: OnceLock::new(),
             mentions: None,
@@ -373,8 +446,48 @@ impl LogBlockReader {
     ) -> Result<Option<Vec<u32>>> {
         let pages =
             rows.iter().map(read::pages_of).fold(0, |all, own| all | own) & field.pages.of_group(group);
-        let templates = self.load(group, pages, &[TEMPLATE], stats).await?.remove(0);
         let (mut found, mut leaves) = (Vec::new(), Vec::new());
+        if field.needs_templates {
+            let templates = self.load(group, pages, &[TEMPLATE], stats).await?.remove(0);
+            self.by_templates(&templates, rows, field, &mut found, &mut leaves);
+        }
+        leaves.extend(field.metadata_columns(self, group).into_iter().map(|column| FIXED.len() + column));
+        leaves.sort_unstable();
+        leaves.dedup();
+        let (search, holder) = (&field.search, field.search.holder(self, group));
+        for (column, leaf) in self.load_rows(group, pages, rows, &leaves, stats).await?.iter().zip(&leaves) {
+            let kind = self.opened.kinds[leaf - FIXED.len()];
+            match holder.filter(|holder| FIXED.len() + holder.column == *leaf) {
+                Some(holder) => {
+                    column.rows_with(|values| search.equal_positions(values, holder, kind), &mut found)
+                }
+                None => column.rows_with(|values| search.positions(values, kind), &mut found),
+            }
+        }
+        if let Some(mentions) = &field.mentions {
+            found.extend(mentions.rows(self, group, rows, stats).await?);
+        }
+        // The stable sort benefits from each column's rows being sorted already.
+        found.sort();
+        found.dedup();
+        let mut spans = rows.iter().peekable();
+        found.retain(|row| {
+            while spans.next_if(|span| span.end <= *row).is_some() {}
+            spans.peek().is_some_and(|span| span.contains(row))
+        });
+        let total: usize = rows.iter().map(Range::len).sum();
+        Ok((found.len() <= total.max(PAGE_ROWS) / SHARE_MAX).then_some(found))
+    }
+
+    /// Appends the rows that are candidates by their template alone to `found`, and the columns of the others to `leaves`.
+    fn by_templates(
+        &self,
+        templates: &Column,
+        rows: &[Range<u32>],
+        field: &FieldCandidates,
+        found: &mut Vec<u32>,
+        leaves: &mut Vec<usize>,
+    ) {
         // For each template, whether its rows are candidates regardless of their values.
         let mut stays: Vec<Option<bool>> = vec![None; self.opened.templates.len()];
         for page in 0..GROUP_PAGES {
@@ -396,24 +509,5 @@ impl LogBlockReader {
                 }
             }
         }
-        leaves.sort_unstable();
-        leaves.dedup();
-        for (column, leaf) in self.load(group, pages, &leaves, stats).await?.iter().zip(&leaves) {
-            let kind = self.opened.kinds[leaf - FIXED.len()];
-            column.rows_with(|values| field.search.positions(values, kind), &mut found);
-        }
-        if let Some(mentions) = &field.mentions {
-            found.extend(mentions.rows(self, group, rows, stats).await?);
-        }
-        // The stable sort benefits from each column's rows being sorted already.
-        found.sort();
-        found.dedup();
-        let mut spans = rows.iter().peekable();
-        found.retain(|row| {
-            while spans.next_if(|span| span.end <= *row).is_some() {}
-            spans.peek().is_some_and(|span| span.contains(row))
-        });
-        let total: usize = rows.iter().map(Range::len).sum();
-        Ok((found.len() <= total.max(PAGE_ROWS) / SHARE_MAX).then_some(found))
     }
 }

@@ -16,7 +16,7 @@ const TS: i64 = 1_700_000_000_123_456_789;
 /// If a line does not round-trip, or a value violates the assumptions that searches make.
 pub(crate) fn check_lines<'a>(lines: impl Iterator<Item = &'a str> + Clone) {
     let (mut splitter, mut spent) = (Splitter::new(), Guard::default());
-    while spent.mint(Grain::Words, 1, 1, 0) {}
+    spent.spend(Grain::Words);
     for guard in [spent, Guard::default(), Guard::default(), Guard::default()] {
         lines.clone().for_each(|line| check(&mut splitter, line, guard));
     }

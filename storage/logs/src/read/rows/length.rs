@@ -27,7 +27,7 @@ impl LogBlockReader {
             }
             true
         };
-        self.read_marked(group, rows, None, true, true, &mark, stats).await
+        self.read_marked(group, rows, None, true, true, &mark, &[], stats).await
     }
 }
 
