@@ -19,6 +19,7 @@
 //! ```
 
 mod build;
+mod coverage;
 mod lists;
 mod search;
 mod terms;
@@ -29,7 +30,8 @@ use sextant_model::varint;
 
 use self::terms::Class;
 pub(crate) use self::{
-    build::{build, can_cover},
+    build::build,
+    coverage::Coverage,
     lists::walk_frame,
     search::{CoveredRows, WordQuery},
 };

@@ -29,14 +29,11 @@ use super::{
     split::{Guard, Splitter},
     table::{self, Assembly, Chunk, Group, LineTable, fixed_fields},
     tokens::TokenCollector,
-    words::{self, WordIndex, can_cover},
+    words::{self, Coverage, WordIndex},
 };
 
 /// Maximum bytes of line text per row group, and of metadata.
 pub(super) const GROUP_BYTES: usize = 64 << 20;
-
-/// If at most one row in this many has no long text, the word index covers those too, so that a search needs no templates.
-const UNCOVERED_SHARE: usize = 4;
 
 /// A reference to a line in its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -319,7 +316,8 @@ impl Writer {
     fn group<S: LogSource>(&mut self, source: &S, rows: &[LogRow]) -> Result<()> {
         let n = rows.len();
         let (mut templates, mut dts) = (Vec::with_capacity(n), Vec::with_capacity(n));
-        let (mut runs, mut minutes) = (Vec::<Run>::new(), MinuteCounter::default());
+        let (mut runs, mut minutes, mut coverage) =
+            (Vec::<Run>::new(), MinuteCounter::default(), Coverage::default());
         for (i, row) in rows.iter().enumerate() {
             if i % AHEAD == 0 {
                 fetch(source, &rows[i..n.min(i + AHEAD)]);
@@ -329,6 +327,7 @@ impl Writer {
             let split = self.splitter.push(i as u32, row.timestamp_ns, line, source.metadata(row), guard);
             templates.push(split.template as i32);
             dts.push(split.dt);
+            coverage.push(line);
             minutes.add(row, line.len() as u64);
             match runs.last_mut().filter(|r| r.stream == row.stream) {
                 Some(run) => {
@@ -355,28 +354,21 @@ impl Writer {
             let chunk = self.encoder.whole(&field, Values::Numbers(values), may_repeat)?;
             chunks.push((field, chunk));
         }
-        let (group, mut has_long_text) = (self.runs.len() as u32, vec![false; n]);
-        let line = |row: u32| source.line(&rows[row as usize]);
+        let group = self.runs.len() as u32;
         for id in self.splitter.end_group() {
             self.use_column(id);
             let column = self.splitter.columns.get(id);
             let field = Arc::new(column.field());
             chunks.push((field.clone(), self.encoder.some(&field, column.values(), column.rows(), n)?));
             if self.encoder.has_long_text() && column.is_prose() {
-                column.rows().iter().for_each(|&row| has_long_text[row as usize] = true);
-                let uncovered = (0..).zip(column.rows()).filter(|(_, row)| !can_cover(line(**row)));
-                self.tokens.collect(column, &Vec::from_iter(uncovered.map(|(position, _)| position)), group);
+                self.tokens.collect(column, &coverage.add_long_text(column.rows()), group);
             } else if id != self.splitter.columns.row_id {
                 self.tokens.collect(column, self.encoder.distinct(), group);
             }
             self.splitter.columns.clear(id);
         }
         self.tokens.end_group(group);
-        let covers_all = has_long_text.iter().filter(|has| !**has).count() * UNCOVERED_SHARE <= n;
-        let covered = (0..n as u32)
-            .filter(|&row| covers_all || has_long_text[row as usize])
-            .map(|row| (row, line(row)));
-        let covered = Vec::from_iter(covered.filter(|(_, line)| can_cover(line)));
+        let covered = Vec::from_iter(coverage.rows().map(|row| (row, source.line(&rows[row as usize]))));
         let index = (!covered.is_empty()).then(|| words::build(&covered, &mut self.encoder));
         self.word_indexes.push(index.transpose()?);
         self.groups.push(Group { rows: n, chunks });

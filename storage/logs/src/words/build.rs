@@ -13,7 +13,6 @@ use super::{
 use crate::{
     encode::ColumnEncoder,
     masks::Masks,
-    search::OTHER_SPELLINGS,
     tokens::{address_middles, of_word},
 };
 
@@ -26,11 +25,6 @@ const DATA_SHARE: usize = 16;
 /// A key in more parts than this is [`ANYWHERE`].
 const PARTS_MAX: usize = 16;
 const BUCKET_KEYS: usize = 4 << 10;
-
-/// Whether a search in any case finds a line through the index.
-pub(crate) fn can_cover(line: &str) -> bool {
-    line.is_ascii() || !OTHER_SPELLINGS.iter().any(|(_, other)| line.contains(other))
-}
 
 /// Indexes some lines, given with their ascending rows. Returns the directory and the frames.
 pub(crate) fn build(lines: &[(u32, &str)], encoder: &mut ColumnEncoder) -> Result<(WordIndex, Bytes)> {
