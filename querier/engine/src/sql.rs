@@ -26,6 +26,7 @@ mod stages;
 mod stand_in;
 mod stream;
 mod tables;
+mod texts;
 mod traceql;
 pub(crate) mod unordered;
 mod usage;

@@ -3,8 +3,9 @@
 use axum::http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Map, Value, json};
+use sextant_limits::{Limits, LimitsHandle, TenantLimits};
 use sextant_model::{ScopedTenant, TenantId};
-use sextant_querier_engine::Querier;
+use sextant_querier_engine::{Querier, QuerierConfig};
 
 use crate::{
     shared::sql_of,
@@ -102,7 +103,8 @@ fn field(rng: &mut StdRng) -> String {
 }
 
 /// `@` is the subject.
-const OF_FIELDS: [&str; 22] = [
+const OF_FIELDS: [&str; 23] = [
+    "'a' <> @",
     "@ = 'a'",
     "@ = 'a.b'",
     "@ = ''",
@@ -203,7 +205,7 @@ fn statement(rng: &mut StdRng) -> String {
         ),
         5 => format!("SELECT DISTINCT k FROM (SELECT {one} k {from})"),
         6 => format!("SELECT time, line, labels, metadata {from} ORDER BY time DESC LIMIT 7"),
-        7 => format!("SELECT time t, {one} {from} ORDER BY t LIMIT 90 OFFSET 2"),
+        7 => format!("SELECT time t, line, {one} {from} ORDER BY t LIMIT 90 OFFSET 2"),
         8 => format!("SELECT count(time) FROM (SELECT time {from} LIMIT 20)"),
         _ => format!("SELECT time, {} {from}", pick(rng, &["pod", "line", "metadata"])),
     }
@@ -306,6 +308,7 @@ async fn the_scan_filters_counts_and_finds_the_first_rows() {
             "first=Backward, limit=5",
         ),
         ("line", "line LIKE '%paid%'", "ORDER BY time LIMIT 5 OFFSET 1", "first=Forward, limit=6"),
+        ("count(*)", "'a' = metadata['user']", "", "filters=1, columns=[$count]"),
         ("time", "line LIKE '%paid%' AND metadata['user'] = 'a'", "", "filters=2, columns=[time]"),
     ] {
         let sql = format!("EXPLAIN ANALYZE SELECT {select} FROM logs WHERE {condition} AND {range} {rest}");
@@ -340,6 +343,36 @@ async fn pushdown_survives_other_rewrites_and_repeated_runs() {
             expected,
             "{sql}"
         );
+    }
+}
+
+fn with_32_mib(stack: &Stack) -> Querier {
+    let strict = TenantLimits { max_query_memory_bytes: 32 << 20, ..TenantLimits::default() };
+    let limits = LimitsHandle::new(Limits::default().with_override(tenant("a").id().clone(), strict));
+    Querier::new(stack.source.clone(), limits, QuerierConfig::default()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_times_take_no_memory_for_their_lines() {
+    let (stack, tenants) = (Stack::start(1).await, [tenant("a")]);
+    let text = "paid ".repeat(20_000);
+    for part in 0..20 {
+        let values = Vec::from_iter((0..10).map(|i| json!([(START + part * 10 + i).to_string(), text])));
+        push(&stack, &tenants[0], &[json!({"stream": {"pod": "a"}, "values": values})]).await;
+    }
+    stack.ingester.flush_now().await.unwrap();
+    let sql = "SELECT time, pod FROM logs ORDER BY time DESC LIMIT 500";
+    assert_eq!(rows(&with_32_mib(&stack), &tenants, sql).await.len(), 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_regular_expressions_of_matchers_are_charged() {
+    let (stack, tenants) = (Stack::start(1).await, [tenant("a")]);
+    for field in ["labels['pod']", "metadata['pod']"] {
+        let sql = format!("SELECT count(*) FROM logs WHERE {field} ~ '\\pL{{60}}'");
+        assert_eq!(rows(&stack.querier, &tenants, &sql).await, ["0"]);
+        let error = sql_of(&with_32_mib(&stack), &tenants, &sql).await.unwrap_err();
+        assert!(error.contains("regular expressions together exceed"), "{error}");
     }
 }
 

@@ -7,7 +7,10 @@ use datafusion::{
     common::ScalarValue,
     logical_expr::{BinaryExpr, Expr, Operator, expr::InList},
 };
+use regex_syntax::escape;
 use sextant_model::{METRIC_NAME, MatchOp, Matcher};
+
+use super::texts::Pattern;
 
 /// Matchers and time bounds of a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +117,7 @@ impl ScanFilter {
         let values: Option<Vec<String>> =
             list.iter().map(|e| if let Expr::Literal(v, _) = e { text(v) } else { None }).collect();
         let Some(values) = values else { return false };
-        let pattern = values.iter().map(|v| regex_escape(v)).collect::<Vec<_>>().join("|");
+        let pattern = values.iter().map(|v| escape(v)).collect::<Vec<_>>().join("|");
         let op = if negated { MatchOp::NotRegex } else { MatchOp::Regex };
         self.matcher(&label, op, &pattern) && self.matcher(&label, MatchOp::NotEqual, "")
     }
@@ -131,7 +134,7 @@ impl ScanFilter {
             }
             Operator::RegexMatch | Operator::RegexNotMatch => {
                 let op = if op == Operator::RegexMatch { MatchOp::Regex } else { MatchOp::NotRegex };
-                self.matcher(&label, op, &format!("(?s:.*)(?-s:{value})(?s:.*)"))
+                Pattern::of_regex(&value).is_some_and(|regex| self.matcher(&label, op, &regex.anchored()))
                     && self.matcher(&label, MatchOp::NotEqual, "")
             }
             _ => false,
@@ -180,17 +183,6 @@ fn millis(value: &ScalarValue) -> Option<(i64, bool)> {
     })
 }
 
-fn regex_escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        if "\\.+*?()|[]{}^$#&-~".contains(c) {
-            out.push('\\');
-        }
-        out.push(c);
-    }
-    out
-}
-
 pub(super) fn like_to_regex(pattern: &str) -> String {
     let mut out = String::new();
     let mut chars = pattern.chars();
@@ -198,8 +190,8 @@ pub(super) fn like_to_regex(pattern: &str) -> String {
         match c {
             '%' => out.push_str("(?s:.*)"),
             '_' => out.push_str("(?s:.)"),
-            '\\' => out.push_str(&regex_escape(&chars.next().unwrap_or('\\').to_string())),
-            c => out.push_str(&regex_escape(&c.to_string())),
+            '\\' => out.push_str(&escape(&chars.next().unwrap_or('\\').to_string())),
+            c => out.push_str(&escape(&c.to_string())),
         }
     }
     out
@@ -207,7 +199,10 @@ pub(super) fn like_to_regex(pattern: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use datafusion::prelude::{col, lit};
+    use datafusion::{
+        logical_expr::binary_expr,
+        prelude::{col, lit},
+    };
 
     use super::*;
 
@@ -250,5 +245,26 @@ mod tests {
         let ns = lit(ScalarValue::TimestampNanosecond(Some(1_500_000), None));
         assert_eq!(push(col("time").gt_eq(ns.clone())).unwrap().start, 2);
         assert_eq!(push(col("time").lt(ns)).unwrap().end, 1);
+    }
+
+    #[test]
+    fn a_regex_keeps_the_meaning_that_it_has_in_sql() {
+        let keeps = |op, regex: &str, value: &str| {
+            let filter = push(binary_expr(col("pod"), op, lit(regex)))?;
+            Some(filter.matchers.iter().all(|m| m.matches(value)))
+        };
+        let names = format!("^({}é)$", "pod-1|".repeat(1000));
+        for (regex, value, is_match) in [
+            (r"^\w$", "é", true),
+            (r"\d", "a٤b", true),
+            (r"\W", "é", false),
+            ("^[a-c&&b]$", "a", false),
+            ("x.y", "x\ny", false),
+            (names.as_str(), "é", true),
+        ] {
+            assert_eq!(keeps(Operator::RegexMatch, regex, value), Some(is_match), "{regex}");
+            assert_eq!(keeps(Operator::RegexNotMatch, regex, value), Some(!is_match), "{regex}");
+        }
+        assert_eq!(keeps(Operator::RegexMatch, r"\brger", "ärger"), None);
     }
 }

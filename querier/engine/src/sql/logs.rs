@@ -7,7 +7,6 @@ mod conditions;
 mod outputs;
 mod pushdown;
 mod scan;
-mod texts;
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
@@ -35,7 +34,7 @@ pub(super) use self::{conditions::metadata_stage, pushdown::push_into_scans};
 use super::{
     filters::map_entry,
     rows::batch,
-    tables::{LABEL_COLUMNS_MAX, label_type},
+    tables::{LABEL_COLUMNS_MAX, compiling, label_type},
 };
 use crate::{
     distribute::Sharing,
@@ -238,8 +237,10 @@ impl LogsTable {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let (selection, columns) =
-            (conditions::selection(&self.columns, filters), self.columns.project(projection)?);
+        let (exact, others): (Vec<Expr>, Vec<Expr>) =
+            filters.iter().cloned().partition(|filter| conditions::is_exact(&self.columns, filter));
+        let selection = compiling(session, || conditions::selection(&self.columns, &exact, &others))?;
+        let columns = self.columns.project(projection)?;
         let is_filtered = !selection.stages.is_empty() || !selection.hints.is_empty();
         // With a filter, the rows of a limit may be anywhere.
         let limit = limit.filter(|_| !is_filtered);

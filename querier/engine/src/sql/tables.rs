@@ -217,6 +217,15 @@ impl SeriesTable {
     }
 }
 
+/// Compiles the exact filters of a scan, and charges their regular expressions. Each was accepted by itself and is not
+/// applied again, so `None` means that they exceed the budget together.
+pub(super) fn compiling<T>(session: &dyn Session, compile: impl FnOnce() -> Option<T>) -> Result<T> {
+    let budget = session.config().get_extension::<Budget>();
+    let compiled = parsing(budget.as_ref().map_or(&Default::default(), |budget| &budget.tables), 0, compile)?;
+    let reason = "the query's regular expressions together exceed a quarter of max_query_memory_bytes";
+    compiled.ok_or_else(|| crate::error::SqlCause::OutOfMemory.error(QueryError::Limit(reason.to_owned())))
+}
+
 /// Hides the label columns, so that no regular expression is compiled.
 struct TimeOnly<'a>(&'a TableColumns);
 
@@ -277,14 +286,7 @@ impl SeriesTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let mut filter = ScanFilter::default();
-        let budget = session.config().get_extension::<Budget>();
-        let mut push = || filters.iter().all(|f| filter.push(&self.columns, f));
-        // Each filter was accepted by itself and is not applied again, so only the budget can reject one.
-        if !parsing(budget.as_ref().map_or(&Default::default(), |budget| &budget.tables), 0, &mut push)? {
-            let reason =
-                "the query's regular expressions together exceed a quarter of max_query_memory_bytes";
-            return Err(crate::error::SqlCause::OutOfMemory.error(QueryError::Limit(reason.to_owned())));
-        }
+        compiling(session, || filters.iter().all(|f| filter.push(&self.columns, f)).then_some(()))?;
         let projection = projection.cloned().unwrap_or_else(|| (0..self.columns.columns.len()).collect());
         let partitions = session.config().target_partitions().min(PARTITIONS_MAX);
         let selection = filter.selection(None, self.limits)?;

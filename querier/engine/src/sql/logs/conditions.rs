@@ -13,11 +13,11 @@ use sextant_logql_engine::{LineSelection, texts_of_regex};
 use sextant_model::{MatchOp, Matcher};
 use sextant_storage_logs::{AnyText, FieldSearch, FieldSource};
 
-use super::{
-    Column, LogColumns,
-    texts::{Pattern, TextTest, WRITTEN_BYTES_MAX, text, uncast},
+use super::{Column, LogColumns};
+use crate::{
+    sql::texts::{Pattern, TextTest, WRITTEN_BYTES_MAX, text, uncast},
+    table::equal_to,
 };
-use crate::table::equal_to;
 
 /// Each value costs a search of every block.
 const JSON_VALUES_MAX: usize = 16;
@@ -36,21 +36,22 @@ pub(super) fn is_exact(columns: &LogColumns, filter: &Expr) -> bool {
     exact(columns, filter).is_some()
 }
 
-/// The lines that a scan with these filters returns. Filters that are not [exact](is_exact) may give hints.
-pub(super) fn selection(columns: &LogColumns, filters: &[Expr]) -> LineSelection {
-    let (mut matchers, mut stages, mut metadata, mut hints) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+/// The lines that pass [exact](is_exact) filters, with hints from the others. `None` if a matcher does not compile.
+pub(super) fn selection(columns: &LogColumns, filters: &[Expr], others: &[Expr]) -> Option<LineSelection> {
+    let (mut matchers, mut stages, mut metadata) = (Vec::new(), Vec::new(), Vec::new());
     for filter in filters {
-        match exact(columns, filter) {
-            Some(Condition::Time) => {}
-            Some(Condition::Stream(own)) => matchers.extend(own),
-            Some(Condition::Line(own)) => stages.push(Stage::LineFilter(own)),
-            Some(Condition::Metadata(own)) => metadata.extend(own),
-            None => hints.extend(json_texts(columns, filter).into_iter().chain(regex_texts(columns, filter))),
+        match exact(columns, filter)? {
+            Condition::Time => {}
+            Condition::Stream(own) => matchers.extend(own),
+            Condition::Line(own) => stages.push(Stage::LineFilter(own)),
+            Condition::Metadata(own) => metadata.extend(own),
         }
     }
     stages.extend(metadata.into_iter().map(metadata_stage));
-    LineSelection { matchers, range: range(columns, filters), stages, hints }
+    let hints_of =
+        |filter: &Expr| json_texts(columns, filter).into_iter().chain(regex_texts(columns, filter));
+    let hints = others.iter().flat_map(hints_of).collect();
+    Some(LineSelection { matchers, range: range(columns, filters), stages, hints })
 }
 
 pub(in crate::sql) fn metadata_stage(matcher: Matcher) -> Stage {

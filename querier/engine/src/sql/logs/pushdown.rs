@@ -21,8 +21,11 @@ use datafusion::{
 use sextant_logql_engine::Direction;
 use sextant_logql_eval::Buckets;
 
-use super::{Column, LogColumns, LogsTable, Output, conditions, texts::text};
-use crate::sql::regroup::{call, column, name, named_as};
+use super::{Column, LogColumns, LogsTable, Output, conditions};
+use crate::sql::{
+    regroup::{call, column, name, named_as},
+    texts::text,
+};
 
 /// Expressions are copied into each other, so larger ones are left alone.
 const NODES_MAX: usize = 256;
@@ -116,7 +119,9 @@ fn first_rows(sort: &Sort, memory_bytes: usize) -> Option<Result<LogicalPlan>> {
     let ([key], Some(limit)) = (&sort.expr[..], sort.fetch) else { return None };
     let Input { scan, mut table, exprs } = Input::of(&sort.input, vec![key.expr.clone()])?;
     let is_by_time = matches!(&exprs[..], [time] if table.columns.read_by(time) == Some(Column::Time));
-    if !is_by_time || limit > memory_bytes / FIRST_ROW_BYTES {
+    // A search reads and holds whole lines, which a sort of other columns does not.
+    let has_lines = scan.projected_schema.has_column_with_unqualified_name("line");
+    if !is_by_time || !has_lines || limit > memory_bytes / FIRST_ROW_BYTES {
         return None;
     }
     table.output = Output::First(limit, if key.asc { Direction::Forward } else { Direction::Backward });

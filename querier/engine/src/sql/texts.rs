@@ -1,12 +1,12 @@
-//! Recognizes SQL's tests of a text, and writes them as LogQL's regular expressions.
+//! Recognizes SQL's tests of a text, and writes them as the regular expressions of matchers and line filters.
 
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator, utils::split_binary};
 use regex_syntax::escape;
 use sextant_model::translate_regex;
 
-/// A longer pattern may not compile, and is left to DataFusion.
-const PATTERN_BYTES_MAX: usize = 4 << 10;
-/// The same for a pattern with its classes written out. `\w` takes about 6 KiB.
+/// A longer `LIKE` pattern may not compile as a regex, and is left to DataFusion.
+const LIKE_BYTES_MAX: usize = 4 << 10;
+/// The same for a regex with its classes written out. `\w` takes about 6 KiB.
 pub(super) const WRITTEN_BYTES_MAX: usize = 32 << 10;
 
 /// A condition that is NULL if its subject is.
@@ -40,14 +40,15 @@ impl<'a> TextTest<'a> {
                 return Some(Self { subject: &list.expr, any_of, is_negated: list.negated });
             }
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
-                let value = text(right)?;
+                let is_swapped = matches!(op, Op::Eq | Op::NotEq) && text(left).is_some();
+                let (subject, value) = if is_swapped { (right, text(left)?) } else { (left, text(right)?) };
                 let pattern = match op {
                     Op::Eq | Op::NotEq => Pattern::Equal(value),
                     Op::RegexMatch | Op::RegexNotMatch => Pattern::of_regex(value)?,
                     Op::RegexIMatch | Op::RegexNotIMatch => Pattern::of_regex(&format!("(?i){value}"))?,
                     _ => return None,
                 };
-                (&**left, pattern, matches!(op, Op::NotEq | Op::RegexNotMatch | Op::RegexNotIMatch))
+                (&**subject, pattern, matches!(op, Op::NotEq | Op::RegexNotMatch | Op::RegexNotIMatch))
             }
             Expr::Like(like) => (&*like.expr, Pattern::of_like(like)?, like.negated),
             Expr::ScalarFunction(call) => {
@@ -78,25 +79,19 @@ impl<'a> TextTest<'a> {
 impl Pattern<'_> {
     /// SQL has the syntax of the `regex` crate, whose `\d` and `\w` also match beyond ASCII. Those are written out, but its
     /// `\b` has no equivalent.
-    fn of_regex(regex: &str) -> Option<Self> {
-        if regex.len() > PATTERN_BYTES_MAX {
-            return None;
-        }
+    pub fn of_regex(regex: &str) -> Option<Self> {
         let meaning = regex_syntax::parse(regex).ok()?;
         let is_same = |text: &String| {
-            text.len() <= WRITTEN_BYTES_MAX
-                && translate_regex(text)
-                    .is_ok_and(|own| regex_syntax::parse(&own).is_ok_and(|own| own == meaning))
+            translate_regex(text).is_ok_and(|own| regex_syntax::parse(&own).is_ok_and(|own| own == meaning))
         };
-        Some(regex.to_owned())
-            .filter(is_same)
-            .or_else(|| Some(meaning.to_string()).filter(is_same))
-            .map(Self::Regex)
+        let written =
+            || Some(meaning.to_string()).filter(|text| text.len() <= WRITTEN_BYTES_MAX && is_same(text));
+        Some(regex.to_owned()).filter(is_same).or_else(written).map(Self::Regex)
     }
 
     fn of_like(like: &Like) -> Option<Self> {
         let pattern = text(&like.pattern)?;
-        if pattern.len() > PATTERN_BYTES_MAX || like.escape_char.is_some_and(|escape| escape != '\\') {
+        if pattern.len() > LIKE_BYTES_MAX || like.escape_char.is_some_and(|escape| escape != '\\') {
             return None;
         }
         // The text between two `%`. `None` is any character.
