@@ -29,12 +29,12 @@ use super::{
     template::TemplateText,
 };
 
-/// With more streams, a table is written in pages, of which a selector reads few.
+/// With more streams, a table is written in small row groups, of which a selector reads few.
 const WHOLE_STREAMS_MAX: usize = 8 << 10;
-const PAGE_STREAMS: usize = 1 << 10;
-/// The filter of a page is sized for this many label values, and shrinks if it has fewer.
-const PAGE_VALUES: u64 = 16 << 10;
-/// A query checks hundreds of pages.
+const GROUP_STREAMS: usize = 1 << 10;
+/// The filter of a row group is sized for this many label values, and shrinks if it has fewer.
+const GROUP_VALUES: u64 = 16 << 10;
+/// A query checks hundreds of filters.
 const FILTER_FALSE_POSITIVES: f64 = 1e-3;
 /// The path of the column with the label values.
 const LABEL_VALUES: [&str; 3] = ["labels", "key_value", "value"];
@@ -112,8 +112,8 @@ pub(crate) fn write_streams(streams: &[StreamRows], properties: &WriterPropertie
         let values = || ColumnPath::new(LABEL_VALUES.map(str::to_owned).to_vec());
         properties = properties
             .set_column_bloom_filter_fpp(values(), FILTER_FALSE_POSITIVES)
-            .set_column_bloom_filter_max_ndv(values(), PAGE_VALUES);
-        rows_max = PAGE_STREAMS;
+            .set_column_bloom_filter_max_ndv(values(), GROUP_VALUES);
+        rows_max = GROUP_STREAMS;
     }
     let groups = RowGroupCutter::new(rows_max).cut(streams, |s| s.labels.as_bytes().len());
     let mut first = 0;
@@ -195,7 +195,7 @@ pub(crate) fn read_streams(
 ) -> Option<Vec<StreamRows>> {
     let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(file, footer.clone());
     let (mut out, mut encoded) = (Vec::new(), Vec::new());
-    for batch in reader.with_row_groups(vec![group]).with_batch_size(PAGE_STREAMS).build().ok()? {
+    for batch in reader.with_row_groups(vec![group]).with_batch_size(GROUP_STREAMS).build().ok()? {
         let batch = batch.ok()?;
         let labels = batch.column_by_name("labels")?.as_map_opt()?;
         let (names, values) =

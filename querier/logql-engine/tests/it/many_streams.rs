@@ -1,4 +1,4 @@
-//! Blocks with so many streams that their stream table is read in pages.
+//! Blocks with so many streams that their stream table is read by row group.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +57,7 @@ async fn texts(view: &LogView, selector: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_selector_has_the_lines_and_counts_of_its_streams_in_any_page() {
+async fn a_selector_has_the_lines_and_counts_of_its_streams_in_any_row_group() {
     let selectors: [(&str, fn(i64) -> bool); 7] = [
         (r#"{pod="p4321"}"#, |pod| pod == 4321),
         (r#"{app="a1", pod="p13000"}"#, |pod| pod == 13_000),

@@ -1,8 +1,8 @@
 //! The streams of a block and their runs, or those that a selector matches.
 //!
 //! A small stream table stays decoded while its block is cached. Large ones would outgrow the cache, and be decoded for every query.
-//! They are written in *pages*: row groups with a Bloom filter of their label values. An open block then keeps only a directory, and a
-//! selector decodes the pages that its values may be in, with their part of the sidecar's runs.
+//! Each of their row groups, a *stream group*, has a Bloom filter of its label values. An open block then keeps only a directory, and a
+//! selector decodes the stream groups that its values may be in, with their part of the sidecar's runs.
 
 use std::{ops::Range, sync::Arc};
 
@@ -38,26 +38,27 @@ pub(crate) struct Streams {
 /// What an open block keeps of its streams.
 pub(crate) enum StreamTable {
     Whole(Arc<Streams>),
-    Paged(Directory),
+    Filtered(Directory),
 }
 
-/// Where the streams and runs of each page are.
+/// Where the streams and runs of each stream group are.
 pub(crate) struct Directory {
     footer: ArrowReaderMetadata,
-    pages: Vec<PageEntry>,
+    /// By stream group.
+    entries: Vec<Entry>,
     /// Without their runs.
     groups: Vec<GroupRuns>,
     minutes: Vec<Vec<u8>>,
 }
 
-struct PageEntry {
+struct Entry {
     /// The ids of its streams.
     streams: Range<u32>,
     values: Sbbf,
     segments: Vec<Segment>,
 }
 
-/// Consecutive runs of a row group whose streams are in one page.
+/// Consecutive runs of a row group of lines whose streams are in one stream group.
 struct Segment {
     group: usize,
     first_row: u32,
@@ -67,15 +68,15 @@ struct Segment {
     bytes: Range<u64>,
 }
 
-struct Page {
+struct StreamGroup {
     streams: Vec<StreamRows>,
-    runs: Vec<PageRun>,
+    runs: Vec<LocatedRun>,
 }
 
 #[derive(Clone)]
-struct PageRun {
+struct LocatedRun {
     group: usize,
-    /// Its stream is a position in the page.
+    /// Its stream is a position in the stream group.
     run: Run,
     /// Its part of the row group's counts.
     counts: Range<usize>,
@@ -124,18 +125,18 @@ impl StreamTable {
             rows.shrink_to_fit();
             return Ok(Self::Whole(Streams::new(None, rows, runs.groups, runs.minutes)));
         };
-        // The first selector then finds its pages in the cache.
+        // The first selector then finds its stream groups in the cache.
         let expected = sums.objects.get(names::STREAMS).map_or(&[][..], |sums| &sums.chunks);
         objects.verify_and_keep(names::STREAMS, expected, 0, &file, Keep::Everywhere, stats)?;
         let directory = Directory::new(footer, filters, runs);
-        directory.map(Self::Paged).ok_or_else(|| objects.nonsense(names::INDEX, "a run has no stream"))
+        directory.map(Self::Filtered).ok_or_else(|| objects.nonsense(names::INDEX, "a run has no stream"))
     }
 
     /// Approximate size in bytes.
     pub fn memory(&self) -> usize {
         match self {
             Self::Whole(streams) => streams.memory,
-            Self::Paged(directory) => directory.memory(),
+            Self::Filtered(directory) => directory.memory(),
         }
     }
 
@@ -149,18 +150,18 @@ impl StreamTable {
     ) -> Result<Arc<Streams>> {
         match self {
             Self::Whole(streams) => Ok(streams.clone()),
-            Self::Paged(directory) => Box::pin(directory.select(objects, sums, matchers, stats)).await,
+            Self::Filtered(directory) => Box::pin(directory.select(objects, sums, matchers, stats)).await,
         }
     }
 }
 
 impl Directory {
-    /// Returns `None` if a run's stream is in no page.
+    /// Returns `None` if a run's stream is in no stream group.
     fn new(footer: ArrowReaderMetadata, filters: Vec<Sbbf>, runs: RunTable) -> Option<Self> {
-        let (mut pages, mut first) = (Vec::new(), 0_u32);
-        for (page, values) in footer.metadata().row_groups().iter().zip(filters) {
-            let end = first.checked_add(u32::try_from(page.num_rows()).ok()?)?;
-            pages.push(PageEntry { streams: first..end, values, segments: Vec::new() });
+        let (mut entries, mut first) = (Vec::new(), 0_u32);
+        for (metadata, values) in footer.metadata().row_groups().iter().zip(filters) {
+            let end = first.checked_add(u32::try_from(metadata.num_rows()).ok()?)?;
+            entries.push(Entry { streams: first..end, values, segments: Vec::new() });
             first = end;
         }
         let RunTable { mut groups, offsets, minutes } = runs;
@@ -168,28 +169,28 @@ impl Directory {
             let counts = minutes.get(number).map_or(&[][..], Vec::as_slice);
             let (runs, mut next, mut counts_at) = (std::mem::take(&mut group.runs), 0, 0);
             while let Some(run) = runs.get(next) {
-                let position = pages.partition_point(|page| page.streams.end <= run.stream);
-                let page = pages.get_mut(position)?;
-                let count = runs[next..].iter().take_while(|run| page.streams.contains(&run.stream)).count();
+                let position = entries.partition_point(|entry| entry.streams.end <= run.stream);
+                let entry = entries.get_mut(position)?;
+                let count = runs[next..].iter().take_while(|run| entry.streams.contains(&run.stream)).count();
                 let bytes = offsets[next]..offsets[next + count];
-                page.segments.push(Segment { group: number, first_row: run.start, counts_at, bytes });
+                entry.segments.push(Segment { group: number, first_row: run.start, counts_at, bytes });
                 for run in &runs[next..next + count] {
                     counts_at = minutes::counts_of(counts, counts_at, run).end;
                 }
                 next += count;
             }
         }
-        Some(Self { footer, pages, groups, minutes })
+        Some(Self { footer, entries, groups, minutes })
     }
 
     fn memory(&self) -> usize {
-        let of_page = |page: &PageEntry| {
-            size_of_val(page)
-                + page.values.num_blocks() * FILTER_BLOCK_BYTES
-                + page.segments.capacity() * size_of::<Segment>()
+        let of_entry = |entry: &Entry| {
+            size_of_val(entry)
+                + entry.values.num_blocks() * FILTER_BLOCK_BYTES
+                + entry.segments.capacity() * size_of::<Segment>()
         };
         self.footer.metadata().memory_size()
-            + self.pages.iter().map(of_page).sum::<usize>()
+            + self.entries.iter().map(of_entry).sum::<usize>()
             + group_memory(&self.groups, &self.minutes)
     }
 
@@ -210,14 +211,15 @@ impl Directory {
             return Ok(known);
         }
         let (mut wanted, mut table_ranges, mut index_ranges) = (Vec::new(), Vec::new(), Vec::new());
-        for number in self.pages_for(matchers) {
-            let cached = cache.parsed::<Page>(&CacheKey::Series(block, number as u32));
+        for number in self.stream_groups_for(matchers) {
+            let cached = cache.parsed::<StreamGroup>(&CacheKey::Series(block, number as u32));
             if cached.is_none() {
                 for column in self.footer.metadata().row_group(number).columns() {
                     let (start, length) = column.byte_range();
                     table_ranges.push(start..start.saturating_add(length));
                 }
-                index_ranges.extend(self.pages[number].segments.iter().map(|segment| segment.bytes.clone()));
+                index_ranges
+                    .extend(self.entries[number].segments.iter().map(|segment| segment.bytes.clone()));
             }
             wanted.push((number, cached));
         }
@@ -227,34 +229,34 @@ impl Directory {
         )?;
         let (mut rows, mut runs) = (Vec::new(), vec![Vec::new(); self.groups.len()]);
         for (number, cached) in wanted {
-            let page = match cached {
-                Some(page) => page,
+            let decoded = match cached {
+                Some(decoded) => decoded,
                 None => {
-                    let page =
+                    let decoded =
                         Arc::new(self.decode(number, &table, &index).ok_or_else(|| unreadable(objects))?);
-                    let bytes = stream_memory(&page.streams) + size_of_val(&page.runs[..]);
-                    cache.put_parsed(CacheKey::Series(block, number as u32), page.clone(), bytes);
-                    page
+                    let bytes = stream_memory(&decoded.streams) + size_of_val(&decoded.runs[..]);
+                    cache.put_parsed(CacheKey::Series(block, number as u32), decoded.clone(), bytes);
+                    decoded
                 }
             };
-            page.add_matching(matchers, &mut rows, &mut runs);
+            decoded.add_matching(matchers, &mut rows, &mut runs);
         }
         let streams = self.assemble(selector, rows, runs);
         cache.put_parsed(key, streams.clone(), streams.memory);
         Ok(streams)
     }
 
-    /// The pages that may have a stream which all matchers accept.
-    fn pages_for(&self, matchers: &[Matcher]) -> Vec<usize> {
+    /// The stream groups that may have a stream which all matchers accept.
+    fn stream_groups_for(&self, matchers: &[Matcher]) -> Vec<usize> {
         let needing_values = matchers.iter().filter(|m| !m.is_negative() && !m.matches_empty());
         let lists = Vec::from_iter(needing_values.filter_map(Matcher::literals));
         let may_match =
-            |page: &PageEntry| lists.iter().all(|list| list.iter().any(|value| page.values.check(*value)));
-        (0..self.pages.len()).filter(|&number| may_match(&self.pages[number])).collect()
+            |entry: &Entry| lists.iter().all(|list| list.iter().any(|value| entry.values.check(*value)));
+        (0..self.entries.len()).filter(|&number| may_match(&self.entries[number])).collect()
     }
 
-    fn decode(&self, number: usize, table: &SparseObject, index: &SparseObject) -> Option<Page> {
-        let entry = &self.pages[number];
+    fn decode(&self, number: usize, table: &SparseObject, index: &SparseObject) -> Option<StreamGroup> {
+        let entry = &self.entries[number];
         let streams = read_streams(table.clone(), &self.footer, number)?;
         let mut runs = Vec::new();
         for &Segment { group, first_row, counts_at, ref bytes } in &entry.segments {
@@ -266,15 +268,20 @@ impl Directory {
                 counts = minutes::counts_of(self.counts(group), counts.end, &run);
                 let stream = run.stream.checked_sub(entry.streams.start)?;
                 streams.get(stream as usize)?;
-                runs.push(PageRun { group, run: Run { stream, ..run }, counts: counts.clone() });
+                runs.push(LocatedRun { group, run: Run { stream, ..run }, counts: counts.clone() });
             }
         }
         runs.shrink_to_fit();
-        Some(Page { streams, runs })
+        Some(StreamGroup { streams, runs })
     }
 
     /// `runs` are those of `rows`, by row group.
-    fn assemble(&self, selector: u128, mut rows: Vec<StreamRows>, runs: Vec<Vec<PageRun>>) -> Arc<Streams> {
+    fn assemble(
+        &self,
+        selector: u128,
+        mut rows: Vec<StreamRows>,
+        runs: Vec<Vec<LocatedRun>>,
+    ) -> Arc<Streams> {
         let (mut groups, mut all_counts) = (Vec::new(), Vec::new());
         for (number, (group, mut runs)) in self.groups.iter().zip(runs).enumerate() {
             runs.sort_by_key(|own| own.run.start);
@@ -287,9 +294,9 @@ impl Directory {
     }
 }
 
-impl Page {
+impl StreamGroup {
     /// Appends the matching streams to `rows`, and their runs to those of their row groups.
-    fn add_matching(&self, matchers: &[Matcher], rows: &mut Vec<StreamRows>, runs: &mut [Vec<PageRun>]) {
+    fn add_matching(&self, matchers: &[Matcher], rows: &mut Vec<StreamRows>, runs: &mut [Vec<LocatedRun>]) {
         let mut positions = vec![None; self.streams.len()];
         for (stream, position) in self.streams.iter().zip(&mut positions) {
             if matchers.iter().all(|m| m.matches(stream.labels.get(&m.name).unwrap_or(""))) {
@@ -299,7 +306,7 @@ impl Page {
         }
         for own in &self.runs {
             if let Some(stream) = positions[own.run.stream as usize] {
-                runs[own.group].push(PageRun { run: Run { stream, ..own.run }, ..own.clone() });
+                runs[own.group].push(LocatedRun { run: Run { stream, ..own.run }, ..own.clone() });
             }
         }
     }
