@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     metadata::Holder,
-    read::{LogBlockReader, LogCandidates, LogRows, MetadataBuf, NO_CODE},
+    read::{LogBlockReader, LogCandidates, LogNeeds, LogRows, MetadataBuf, NO_CODE},
     render::{Template, mark_columns},
     template::Piece,
     values::ToldByColumn,
@@ -337,14 +337,8 @@ impl LogBlockReader {
 
     /// Marks every column that a template uses. Returns `true`, because timestamps are needed too.
     pub(super) fn mark_all(&self, template: &Template, used: &mut [bool]) -> bool {
-        mark_columns(&template.line, used);
+        self.mark_needed(template, LogNeeds { text: true, metadata: true, patterns: false }, used);
         mark_columns(&template.row_id, used);
-        template.metadata.iter().for_each(|(_, value)| mark_columns(value, used));
-        if template.more
-            && let Some(more) = self.opened.more
-        {
-            used[more] = true;
-        }
         true
     }
 }

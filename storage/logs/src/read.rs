@@ -350,7 +350,7 @@ impl LogBlockReader {
     }
 
     /// Marks the columns of a template that hold the needed parts of its rows.
-    fn mark_needed(&self, template: &Template, needs: LogNeeds, used: &mut [bool]) {
+    pub(super) fn mark_needed(&self, template: &Template, needs: LogNeeds, used: &mut [bool]) {
         if needs.text {
             mark_columns(&template.line, used);
         }
