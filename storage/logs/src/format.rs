@@ -10,7 +10,7 @@ pub enum LogFormat {
     V2 = 2,
     /// It is written until the cluster has format 5.
     V3 = 3,
-    /// Fields and words need no template.
+    /// Metadata needs no template, and long text has small pages and a word index.
     V4 = 4,
 }
 

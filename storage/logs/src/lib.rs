@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! write    LogSource (rows in any order) -> write_log_block(&source, &LogBlockOptions) -> Option<BlockFiles>
-//! merge    merge_log_blocks(..): copies columns and rewrites only stream and template IDs
+//! merge    merge_log_blocks(..): copies full row groups with new stream and template IDs, and rewrites the others
 //! read     LogBlockReader::open(..) .streams() .groups() .candidates(&LogSearch::new(texts))
 //!          .read(group, rows, ..) -> LogRows
 //! ```
