@@ -128,14 +128,25 @@ async fn searches_find_what_a_plain_scan_finds() {
     blocks[2][5].2.push_str(" \u{212a}ELVIN 1234");
     let all = blocks.concat();
     let lowercase = Vec::from_iter(all.iter().map(|line| line.2.to_lowercase()));
-    let source = source(&blocks.each_ref().map(Vec::as_slice), &[], false).await;
+    // The last block repeats lines, which count once.
+    let source = source(&[&blocks[0], &blocks[1], &blocks[2], &all[1000..4000]], &[], false).await;
     let with = |text: &str| Vec::from_iter(all.iter().map(|line| line.2.contains(text)));
     let in_any_case = |text: &str| Vec::from_iter(lowercase.iter().map(|line| line.contains(text)));
     for is_merged in [false, true] {
         if is_merged {
-            merge(&source, 0..3, LAYOUT, 96 << 20).await;
+            merge(&source, 0..4, LAYOUT, 96 << 20).await;
         }
         check(&source, &all, "|~ `(?i)kelvin 1234`", &in_any_case("kelvin 1234"), (0, ROWS)).await;
+        for row in [3, 2001, 2002, 10_990] {
+            let only = Vec::from_iter((0..ROWS).map(|i| i == row));
+            for stages in [
+                format!(r"| regexp `^job (?P<job>\d+)` | job=`{row}`"),
+                format!("| __term__=`job {row} `"),
+                format!("| row=`{row}` != `absent`"),
+            ] {
+                check(&source, &all, &stages, &only, (0, ROWS)).await;
+            }
+        }
         for _ in 0..sextant_testkit::cases(24, 1000) {
             let (text, other) = (needle(rng, &all), *WORDS.choose(rng).unwrap());
             let start = rng.random_range(0..ROWS / 2);

@@ -152,3 +152,21 @@ async fn no_template_stays_of_lines_that_are_deleted_or_expired() {
         assert_eq!(open(&left).await.patterns(), ["line <_>"]);
     }
 }
+
+#[tokio::test]
+async fn ids_beyond_the_room_of_a_word_index_are_found_and_deleted_lines_are_not() {
+    let numbers = "1234 .1.1.1.1.1.1.1.1".repeat(400);
+    let lines = made(1200, |i, _| format!("job\n\t{numbers} id{i}x 10.{}.{}.1 end", 2 + i / 200, i % 200));
+    let files = write_log_block(&lines, &LogBlockOptions::default()).unwrap().unwrap();
+    let stream =
+        tombstone(vec![vec![Matcher::new("app", MatchOp::Equal, "a0").unwrap()]], (0, 1_000_000), &[]);
+    let block = open_without(&files, &[stream.into()]).await;
+    assert!(block.has_word_index(0));
+    // Rows are sorted by stream, so those of the stream `a9` are the last.
+    for (text, expected) in
+        [(" id1197x ", 1), ("id1197x", 1), ("10.7.197.1", 1), (" id1x ", 1), (" id12x ", 0), ("end", 1100)]
+    {
+        let candidates = block.candidates(&LogSearch::new([text]), &ReadStats::default()).await.unwrap();
+        assert_eq!(count(&block, &candidates, |_| panic!("{text} is undecided")).await, expected, "{text}");
+    }
+}

@@ -22,6 +22,8 @@ const VOCABULARY_SHARE: usize = 16;
 const ID_MAX: usize = 64;
 /// Their keys are half as large as they are, so only one part in this many of the text gets keys for them.
 const DATA_SHARE: usize = 16;
+/// Keys take eight bytes each while they are collected.
+const KEYS_MAX: usize = 3 << 20;
 /// A key in more parts than this is [`ANYWHERE`].
 const PARTS_MAX: usize = 16;
 const BUCKET_KEYS: usize = 4 << 10;
@@ -37,10 +39,18 @@ pub(crate) fn build(lines: &[(u32, &str)], encoder: &mut ColumnEncoder) -> Resul
     let mut keys: Vec<u64> = Vec::new();
     let take = |room: &mut usize, bytes: usize| room.checked_sub(bytes).map(|left| *room = left).is_some();
     for &(row, line) in lines {
-        let line = line.as_bytes();
+        let (line, has_room) = (line.as_bytes(), keys.len() < KEYS_MAX);
         let mut add_key = |key: u32| keys.push(u64::from(key) << 32 | u64::from(row / PART_ROWS));
         covered.push(row);
-        address_middles(line).map(of_word).for_each(&mut add_key);
+        for middle in address_middles(line) {
+            match has_room {
+                true => add_key(of_word(middle)),
+                false => classes
+                    .entry(Class { length: Class::WITHOUT_KEYS, ..Class::ADDRESS })
+                    .or_default()
+                    .push(row),
+            }
+        }
         each_term(line, &mut masks, |term| match term {
             Term::Word(at) => match words.get_mut(&line[at.clone()]) {
                 Some(rows) => rows.push(row),
@@ -50,7 +60,7 @@ pub(crate) fn build(lines: &[(u32, &str)], encoder: &mut ColumnEncoder) -> Resul
                 None => unlisted.push(row),
             },
             Term::Id(at, mut class) => {
-                match at.len() <= ID_MAX || take(&mut data_room, at.len()) {
+                match has_room && (at.len() <= ID_MAX || take(&mut data_room, at.len())) {
                     true => each_key(&line[at], &mut add_key),
                     false => class.length = Class::WITHOUT_KEYS,
                 }

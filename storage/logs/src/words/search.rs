@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use futures::future::try_join_all;
 use roaring::RoaringBitmap;
 use sextant_storage::{ReadStats, Result};
 
@@ -57,26 +58,30 @@ pub(crate) struct WordQuery {
 
 struct Key {
     hash: u32,
-    /// The class of its id, if a line may have that within a longer one.
-    extensible: Option<Class>,
+    /// The class of its id, with the length of a long one if it cannot be a part of another.
+    class: Class,
 }
 
 impl WordQuery {
     pub fn new(text: &str, ignores_case: bool) -> Self {
         let (bytes, mut words) = (text.as_bytes(), Vec::new());
-        let mut keys =
-            Vec::from_iter(address_middles(bytes).map(|it| Key { hash: of_word(it), extensible: None }));
+        let mut keys = Vec::from_iter(
+            address_middles(bytes).map(|it| (it.len(), Key { hash: of_word(it), class: Class::ADDRESS })),
+        );
         each_term(bytes, &mut Masks::default(), |term| match term {
             Term::Word(at) => words.push(at),
-            Term::Id(at, class) => {
-                let is_cut = at.start == 0 || at.end == bytes.len() || at.len() >= LONG_ID;
-                each_key(&bytes[at], |hash| keys.push(Key { hash, extensible: is_cut.then_some(class) }));
+            Term::Id(at, mut class) => {
+                let length = at.len().min(LONG_ID);
+                if at.start > 0 && at.end < bytes.len() {
+                    class.length = LONG_ID as u8;
+                }
+                each_key(&bytes[at], |hash| keys.push((length, Key { hash, class })));
             }
         });
         // Ids that are numbered in sequence differ at their ends.
         keys.reverse();
-        keys.sort_by_key(|key| Reverse(key.extensible.map_or(LONG_ID - 1, |class| class.length.into())));
-        keys.truncate(TERMS_MAX);
+        keys.sort_by_key(|(length, key)| Reverse((key.class.length, *length)));
+        let keys = keys.into_iter().take(TERMS_MAX).map(|(_, key)| key).collect();
         words.sort_by_key(|at| Reverse(at.len()));
         let is_word = words.first() == Some(&(0..text.len()));
         let border = |is_within: bool| if is_within { "\n" } else { "" };
@@ -155,7 +160,7 @@ impl Reader<'_> {
             return Ok(None);
         }
         let classes = (CLASSES..).zip(&self.index.classes);
-        let longer = classes.filter(|(_, class)| key.extensible.is_some_and(|own| class.may_extend(own)));
+        let longer = classes.filter(|(_, class)| class.may_extend(key.class));
         let longer = Vec::from_iter(longer.map(|(list, _)| list));
         let mut rows = if longer.is_empty() { RoaringBitmap::new() } else { self.rows(&longer).await? };
         for start in parts.into_iter().map(|number| (number - first) * PART_ROWS) {
@@ -182,8 +187,11 @@ impl LogBlockReader {
         let (mut sure, mut possible) = (all.clone(), all.clone());
         for list in search.in_order_of_cost() {
             let (mut any_sure, mut any_possible) = (RoaringBitmap::new(), RoaringBitmap::new());
+            let mut finds = Vec::new();
             for query in list.queries() {
-                let (own_sure, own_possible) = query.find(&reader, possible.clone()).await?;
+                finds.push(query.find(&reader, possible.clone()));
+            }
+            for (own_sure, own_possible) in try_join_all(finds).await? {
                 any_sure |= own_sure;
                 any_possible |= own_possible;
             }

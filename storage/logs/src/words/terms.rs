@@ -32,8 +32,11 @@ pub(super) struct Class {
 }
 
 impl Class {
-    /// The length of long ids for whose keys the index had no room.
+    /// The length of ids for whose keys the index had no room.
     pub const WITHOUT_KEYS: u8 = LONG_ID as u8 + 1;
+
+    /// The middle of an address. Like a long id, it has the same key within any longer text.
+    pub const ADDRESS: Self = Self { characters: DIGIT, length: LONG_ID as u8 };
 
     /// Whether one of its ids may contain an id of another class, though it lacks that one's keys.
     pub fn may_extend(self, other: Self) -> bool {
