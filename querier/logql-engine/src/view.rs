@@ -211,6 +211,11 @@ impl LogView {
         Self { results, ..self }
     }
 
+    /// The manifests, which also know the cluster's format.
+    pub fn manifests(&self) -> &Manifests {
+        &self.source.manifests
+    }
+
     /// The most partitions of a scan, within the memory limit.
     pub fn threads(&self) -> usize {
         self.source.threads

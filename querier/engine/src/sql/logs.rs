@@ -28,6 +28,7 @@ use futures::FutureExt;
 use sextant_logql_engine::{Direction, LineRows, LogView};
 use sextant_logql_eval::Buckets;
 use sextant_model::is_valid_label_name;
+use sextant_proto::FormatVersion;
 
 pub(crate) use self::scan::{LogData, LogTableScan};
 pub(super) use self::{conditions::metadata_stage, pushdown::push_into_scans};
@@ -247,7 +248,9 @@ impl LogsTable {
         let output = if self.output == Output::ROWS { Output::Rows { limit } } else { self.output };
         let config = session.config();
         let view = (*self.view).clone().with_memory(Arc::new(crate::memory::of_session(config).charge()));
-        let heavy_lines = Sharing::of(config).and_then(|Sharing { peers, .. }| match output {
+        // Earlier releases lack this task, and a refusal cannot be made up for once rows have gone to the client.
+        let sharing = Sharing::of(config).filter(|_| view.manifests().format() >= FormatVersion::V5);
+        let heavy_lines = sharing.and_then(|Sharing { peers, .. }| match output {
             Output::Rows { limit: Some(_) } => None,
             Output::First(..) if !is_filtered => None,
             // The index has these counts.
