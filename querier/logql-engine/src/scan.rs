@@ -56,13 +56,15 @@ pub struct Scan {
     pub text: bool,
     /// Set if every line that satisfies `contains` matches, and only the first N in this direction are needed.
     pub first: Option<(usize, Direction)>,
+    /// If set, the streams of blocks may come with only these labels.
+    pub labels: Option<Vec<String>>,
 }
 
 impl Scan {
     /// Creates a scan of all lines of the matching streams in a time range.
     pub fn new(matchers: Vec<Matcher>, range: (i64, i64)) -> Self {
         let (contains, fields, filters) = Default::default();
-        Self { matchers, range, contains, fields, filters, text: true, first: None }
+        Self { matchers, range, contains, fields, filters, text: true, first: None, labels: None }
     }
 
     /// Whether the amount that it reads of a tenant's blocks would tell what text occurs outside the scope. All streams share the

@@ -134,6 +134,12 @@ impl Pipeline {
         }
     }
 
+    /// The labels of a stream that can affect the result, or `None` if they cannot be listed.
+    pub fn stream_labels(&self) -> Option<Vec<String>> {
+        let names = self.metadata_names()?.into_keys().map(str::to_owned);
+        Some(names.chain(self.apart.iter().flatten().cloned()).collect())
+    }
+
     /// Whether an input may come from the metadata although the stream has a label of its name.
     pub(crate) fn needs_metadata_despite_label(&self, name: &str) -> bool {
         self.is_apart() || name.ends_with(EXTRACTED)

@@ -49,7 +49,9 @@ pub use merge::{Arrangement, LOG_BLOCK_BYTES_MAX, LogMerge, log_merges, merge_lo
 pub use partial::{PartialLines, RowKey, TemplateMetadata, WantedName, WantedParts, WantedValues};
 pub use patterns::LinePatterns;
 pub use place::is_small;
-pub use read::{LogBlockReader, LogCandidates, LogColumns, LogNeeds, LogRows, MetadataBuf, RunLines};
+pub use read::{
+    LogBlockReader, LogCandidates, LogColumns, LogNeeds, LogRows, MetadataBuf, RunLines, StreamKinds,
+};
 pub use search::{AnyText, FieldCandidates, FieldSearch, FieldSource, LogSearch};
 pub use sidecar::{GroupRuns, Run};
 pub use values::{LogValues, ToldByColumn};

@@ -2,6 +2,7 @@
 
 mod ahead;
 mod column;
+mod kinds;
 mod layout;
 mod lines;
 mod matching;
@@ -21,6 +22,7 @@ use sextant_storage::{BlockCache, BlockMeta, LOGS, Objects, ReadScheduler, ReadS
 
 pub use self::{
     ahead::LogColumns,
+    kinds::StreamKinds,
     lines::RunLines,
     rows::{LogRows, MetadataBuf},
 };

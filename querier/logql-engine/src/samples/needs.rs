@@ -22,6 +22,10 @@ pub(super) struct Compiled {
     pub rest: Option<Pipeline>,
 }
 
+pub(super) fn only_filters_lines(leaf: &Leaf) -> bool {
+    leaf.unwrap.is_none() && leaf.log.stages.iter().all(|stage| matches!(stage, Stage::LineFilter(_)))
+}
+
 impl Compiled {
     /// [`Self::rest`], if it suffices for these candidates.
     pub fn rest_for(&self, candidates: Option<&LogCandidates>) -> Option<&Pipeline> {
@@ -36,8 +40,7 @@ impl Compiled {
     /// Whether it only counts the lines that pass line filters, all of which the scan applies.
     pub fn only_counts_matches(&self) -> bool {
         self.leaf.takes_counts()
-            && self.leaf.unwrap.is_none()
-            && self.leaf.log.stages.iter().all(|stage| matches!(stage, Stage::LineFilter(_)))
+            && only_filters_lines(&self.leaf)
             && self.rest.as_ref().is_some_and(|rest| !rest.needs_text())
     }
 

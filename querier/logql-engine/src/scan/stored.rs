@@ -14,7 +14,7 @@ use sextant_promql_eval::MemoryCharge;
 use sextant_storage::ReadRanges;
 use sextant_storage_logs::{
     Deleted, FieldCandidates, LogBlockReader, LogCandidates, LogColumns, LogNeeds, LogRows, LogSearch,
-    MetadataBuf, PartialLines, Run, RunLines,
+    MetadataBuf, PartialLines, Run, RunLines, StreamKinds,
 };
 
 use super::{PartialRows, PartialVisitor, TenantScan, Visitor, Wanted, rows_within};
@@ -25,6 +25,9 @@ const KEPT_STREAMS_MAX: usize = 4;
 
 /// With more distinct values than this, searching for one is faster than running the pipeline on each.
 const VALUES_MAX: usize = 256;
+
+/// With fewer streams in a block, reducing their labels saves less than it costs.
+const KINDS_STREAMS_MIN: usize = 64;
 
 /// If a range has a smaller share of the rows, they are found by their timestamps before any other column is tested.
 const TIMES_FIRST_SHARE: f64 = 0.5;
@@ -45,6 +48,8 @@ pub(super) struct OpenBlock {
     pub memory: MemoryCharge,
     /// Whether each stream matches. Empty if none does.
     matching: Vec<bool>,
+    /// See [`super::Scan::labels`].
+    kinds: Option<Arc<StreamKinds>>,
     /// Candidates by required strings. `None` if the scan has no text condition.
     by_text: Option<LogCandidates>,
     /// Candidates by strings and filters. Computed when the block's first unit is read, because the limit may be
@@ -94,8 +99,9 @@ impl OpenBlock {
         of: &TenantScan,
     ) -> Result<Self, LogError> {
         let (scan, stats, retention) = (&of.scan, &of.view.stats.read, &of.of_tenant.retention);
+        let matchers = if block.is_selected() { &[] } else { &scan.matchers[..] };
         let mut matching: Vec<bool> =
-            block.streams().iter().map(|s| of.of_tenant.selects(&scan.matchers, &s.labels)).collect();
+            block.streams().iter().map(|s| of.of_tenant.selects(matchers, &s.labels)).collect();
         if !matching.contains(&true) {
             matching.clear();
         } else if retention.affects(scan.range.0.max(block.meta().min_t.saturating_mul(1_000_000))) {
@@ -131,8 +137,22 @@ impl OpenBlock {
                 Some(block.candidates(&LogSearch::new([scan.contains.clone(), texts].concat()), stats).await?)
             }
         };
+        let names = scan.labels.as_ref().filter(|_| matching.len() >= KINDS_STREAMS_MIN);
+        let kinds = names.map(|names| block.stream_kinds(names));
+        memory.grow(kinds.as_ref().map_or(0, |kinds| kinds.memory()))?;
         let (by_filters, sieved, partial, columns) = Default::default();
-        Ok(Self { reader: block, memory, matching, by_text, by_filters, by_fields, sieved, partial, columns })
+        Ok(Self {
+            reader: block,
+            memory,
+            matching,
+            kinds,
+            by_text,
+            by_filters,
+            by_fields,
+            sieved,
+            partial,
+            columns,
+        })
     }
 
     /// The runs of a row group that may have wanted lines in a range.
@@ -164,7 +184,10 @@ impl Stored {
     }
 
     pub fn labels(&self, run: &Run) -> Labels {
-        self.of.labels(&self.block.streams()[run.stream as usize].labels)
+        self.of.labels(match &self.found.kinds {
+            Some(kinds) => kinds.labels(run.stream),
+            None => &self.block.streams()[run.stream as usize].labels,
+        })
     }
 
     /// Whether all rows of a run are in the range, and pass the text conditions.

@@ -90,6 +90,21 @@ async fn a_selector_has_the_lines_and_counts_of_its_streams_in_any_row_group() {
                 let value = found.row(0).get(at).map(|_| found.row(0).values[at]);
                 assert_eq!(value.unwrap_or(0.0), count as f64, "{query} in minute {at}");
             }
+
+            let query = format!("sum by (app, zone) (count_over_time({selector} |= `n=` [{MINUTES}m]))");
+            let Ok(Expr::Sample(expr)) = parse_expr(&query) else { panic!("{query}") };
+            let (options, context) = (EvalOptions::instant(MINUTES * MINUTE), EvalContext::new(1 << 20));
+            let QueryResult::Vector(found) = Box::pin(view.samples(&expr, &options, &context)).await.unwrap()
+            else {
+                panic!("{query}")
+            };
+            let mut groups = Vec::from_iter(own.iter().map(|line| (line.0.get("app"), line.0.get("zone"))));
+            groups.sort_unstable();
+            let mut expected = Vec::from_iter(groups.chunk_by(|a, b| a == b).map(<[_]>::len));
+            let mut found = Vec::from_iter(found.values.iter().map(|count| *count as usize));
+            expected.sort_unstable();
+            found.sort_unstable();
+            assert_eq!(found, expected, "{query}");
         }
     }
 }
