@@ -144,7 +144,6 @@ export function Graph({ services, calls, latenciesOf, expanded, selected, errors
               className={`map-service tone-${frameTone(service)}`}
               style={centered(x, y, BOX)}
               title={hidden > 0 ? `${id}\nCalls that are not drawn: ${hidden}` : id}
-              aria-label={name}
               aria-expanded={expanded.includes(id)}
               aria-current={id === selected}
               onClick={() => onPick(id)}
