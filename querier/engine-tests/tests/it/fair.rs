@@ -53,19 +53,24 @@ async fn a_light_query_is_not_behind_a_thousand_heavy_ones() {
         let (querier, heavy) = (stack.querier.clone(), heavy.clone());
         let (ended, refused) = (ended.clone(), refused.clone());
         tasks.spawn(async move {
-            match querier.promql(&[heavy], query("sum(max_over_time(rate(m[5m])[50m:1s]))")).await {
-                Ok(_) => ended.fetch_add(1, SeqCst),
-                Err(QueryError::Overloaded(text)) => {
-                    assert!(text.contains("max_queued_queries (256)"), "{text}");
-                    refused.fetch_add(1, SeqCst)
-                }
-                Err(e) => panic!("{e}"),
+            // Each starts again, so that the queue stays full however slow the light queries are.
+            let refusal = loop {
+                match querier
+                    .promql(std::slice::from_ref(&heavy), query("sum(max_over_time(rate(m[5m])[50m:1s]))"))
+                    .await
+                {
+                    Ok(_) => ended.fetch_add(1, SeqCst),
+                    Err(QueryError::Overloaded(text)) => break text,
+                    Err(e) => panic!("{e}"),
+                };
             };
+            assert!(refusal.contains("max_queued_queries (256)"), "{refusal}");
+            refused.fetch_add(1, SeqCst);
         });
     }
     // All have arrived once those that exceed the queue are rejected.
     let taken = 256 + PLACES * 3 / 4;
-    while refused.load(SeqCst) + ended.load(SeqCst) < HEAVY - taken {
+    while refused.load(SeqCst) < HEAVY - taken {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
     let mut between = Vec::new();
@@ -81,6 +86,6 @@ async fn a_light_query_is_not_behind_a_thousand_heavy_ones() {
     let range =
         stack.querier.for_rules().query_range(&heavy, "m{i=\"3\"}", Steps::new(0, 60_000, 15_000)).await;
     assert_eq!(range.unwrap()[0].1.len(), 5);
-    assert!(ended.load(SeqCst) < taken - PLACES, "the heavy queries were over too soon to tell");
+    assert!(refused.load(SeqCst) <= HEAVY - taken + PLACES, "the heavy queries did not fill the queue");
     tasks.abort_all();
 }
