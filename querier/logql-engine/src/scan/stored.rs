@@ -137,7 +137,9 @@ impl OpenBlock {
                 Some(block.candidates(&LogSearch::new([scan.contains.clone(), texts].concat()), stats).await?)
             }
         };
-        let names = scan.labels.as_ref().filter(|_| matching.len() >= KINDS_STREAMS_MIN);
+        // A search for an id rules out most blocks, whose streams are then never looked at.
+        let is_read = || by_text.as_ref().is_none_or(|found| found.pages() > 0);
+        let names = scan.labels.as_ref().filter(|_| matching.len() >= KINDS_STREAMS_MIN && is_read());
         let kinds = names.map(|names| block.stream_kinds(names));
         memory.grow(kinds.as_ref().map_or(0, |kinds| kinds.memory()))?;
         let (by_filters, sieved, partial, columns) = Default::default();
