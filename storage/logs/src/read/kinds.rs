@@ -3,7 +3,7 @@
 use std::{hash::Hash, sync::Arc};
 
 use hashbrown::HashMap;
-use sextant_model::{Labels, LabelsBuilder};
+use sextant_model::Labels;
 use sextant_storage::CacheKey;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::Xxh3Default;
@@ -47,14 +47,8 @@ impl LogBlockReader {
         let (mut kinds, mut numbers) = (Vec::new(), HashMap::<SmallVec<Option<&str>, 4>, u32>::new());
         let of_streams = self.streams().iter().map(|stream| {
             let values = names.iter().map(|name| stream.labels.get(name)).collect();
-            *numbers.entry(values).or_insert_with_key(|values| {
-                let mut labels = LabelsBuilder::default();
-                for (name, value) in
-                    names.iter().zip(values.iter()).filter_map(|(name, value)| Some((name, (*value)?)))
-                {
-                    labels.set(name, value);
-                }
-                kinds.push(labels.build());
+            *numbers.entry(values).or_insert_with(|| {
+                kinds.push(stream.labels.filter(|name| names.iter().any(|own| own == name)));
                 kinds.len() as u32 - 1
             })
         });
