@@ -3,7 +3,7 @@
 //! `origins` groups a request's rows by cluster and replica, and `targets` by `job` and `instance`. `plan` decides about each group by its
 //! `lease`, and `tracker` makes that decision hold for all distributors. A standby's requests are `kept` for a while, so that a `replay` can fill the
 //! `gaps` that a failover leaves in the `stored` series.
-//! `labels` says which series ask for this. The replica label is removed with the other label rules, in `canonical`.
+//! `labels` says which series ask for this, and `sites` which of them are not one pair's. The replica label is removed with the other label rules, in `canonical`.
 
 mod election;
 mod gaps;
@@ -16,6 +16,7 @@ mod origins;
 mod plan;
 mod progress;
 mod replay;
+mod sites;
 mod status;
 mod stored;
 mod targets;
@@ -32,12 +33,12 @@ use sextant_proto::{WriteError, WriteRequest};
 
 pub use self::{election::HA_PREFIX, status::serve_ha_status};
 use self::{
-    election::{Rejection, age_ms},
+    election::{Record, Rejection, age_ms},
     gaps::{Fate, LAG_MS_MAX, Standing},
     kept::{Spare, SpareId},
     labels::deduplicates,
     lease::Doubt,
-    origins::{Origin, OriginCache},
+    origins::{Origin, OriginCache, Origins},
     plan::{Plan, Request},
     progress::INTERVAL_MS_MAX,
     replay::Replay,
@@ -63,6 +64,8 @@ const WARN_EVERY_MS: i64 = 60_000;
 /// A series is read this many of its target's intervals around a sample, since it may have a longer interval itself.
 /// The read also reaches the holder's next sample from any that is too close to it to count as a backlog.
 const INTERVALS_READ: i64 = 30;
+/// A request is grouped again whenever its cluster learns a site label.
+const GROUPINGS_MAX: usize = 4;
 
 /// The state of a tenant that deduplicates.
 #[derive(Debug)]
@@ -198,10 +201,22 @@ impl Sender<'_> {
         write_id: u128,
     ) -> Result<u128, WriteError> {
         let (d, limits) = (self.distributor, &*self.limits.clone());
-        let grouped = self.group(ha, workspace, decoded);
+        let mut attempts = 0..GROUPINGS_MAX;
+        let (grouped, plan) = loop {
+            if attempts.next().is_none() {
+                let reason = "the labels that tell the sites of an HA cluster apart are changing; retry";
+                return Err(WriteError::new(ErrorClass::Unavailable, reason));
+            }
+            let grouped = self.group(ha, workspace, decoded);
+            let Grouped { origins, targets, .. } = &grouped;
+            let plan =
+                d.decide(Request { tenant: self.tenant, limits, origins, targets }, &ha.electing).await?;
+            if !plan.is_outdated {
+                break (grouped, plan);
+            }
+        };
         let Grouped { origins, targets, of_row } = &grouped;
         let request = Request { tenant: self.tenant, limits, origins, targets };
-        let plan = d.decide(request, &ha.electing).await?;
         if plan.decisions.iter().any(|decision| decision.is_deferred) {
             let reason =
                 "the HA replica that holds a target is overdue; retry until it returns or fails over";
@@ -239,11 +254,18 @@ impl Sender<'_> {
 
     fn group(&self, ha: &HaState, workspace: &Workspace, decoded: Option<&WriteRequest>) -> Grouped {
         let (d, limits) = (self.distributor, &*self.limits);
-        let (mut origins, keys) = ha.origins.group(workspace, decoded, limits, self.relabeler(), d.memory());
-        if let Some(scope) = self.tenant.scope() {
-            origins.iter_mut().for_each(|origin| origin.confine(scope, limits));
-        }
-        let (targets, of_row) = targets::group(&workspace.rows, &keys, d.now_ms());
+        let complete = |origin: &mut Origin| {
+            if let Some(scope) = self.tenant.scope() {
+                origin.confine(scope, limits);
+            }
+            origin.site_labels = (!origin.is_stated_pair && !limits.is_before_format_5).then(|| {
+                let record = Record::find(&d.tracker.store.view(), self.tenant, &origin.cluster, d.now_ms());
+                record.map(|record| record.site_labels).unwrap_or_default()
+            });
+        };
+        let Origins { origins, of_row, examples } =
+            ha.origins.group(workspace, decoded, limits, self.relabeler(), d.memory(), complete);
+        let (targets, of_row) = targets::group(&workspace.rows, &of_row, examples, d.now_ms());
         Grouped { origins, targets, of_row }
     }
 

@@ -25,8 +25,8 @@ pub(super) fn ignore_replica(pairs: &mut Vec<Pair<'_>>, replica_label: &str) {
 }
 
 impl SeriesKey {
-    /// The `site_labels` are part of the target.
-    pub fn of(pairs: &[Pair<'_>], site_labels: &[&[u8]]) -> Self {
+    /// The `site_labels` are part of the target, and so are the `learned` ones where they differ.
+    pub fn of(pairs: &[Pair<'_>], site_labels: &[&[u8]], learned: &[u32]) -> Self {
         let value =
             |name: &str| pairs.iter().find(|(n, _)| *n == name.as_bytes()).map_or(&[][..], |pair| pair.1);
         let target = match (value("job"), value("instance")) {
@@ -37,6 +37,15 @@ impl SeriesKey {
         let target = xxh3_64_with_seed(value(ORIGIN_LABEL), target);
         let sites = pairs.iter().filter(|pair| !pair.1.is_empty() && site_labels.contains(&pair.0));
         let target = sites.fold(target, |sum, (name, value)| hash(name, value).wrapping_add(sum));
+        let target = learned.iter().fold(target, |sum, &first| {
+            match pairs.iter().find(|(name, value)| has_same_name(first, label_hash(name, value))) {
+                Some((name, value)) if label_hash(name, value) != first => {
+                    hash(name, value).wrapping_add(sum)
+                }
+                None if absent(first) != first => xxh3_64(&first.to_le_bytes()).wrapping_add(sum),
+                _ => sum,
+            }
+        });
         let target = (target << 1) | u64::from(!value("instance").is_empty());
         let sum = pairs.iter().fold(0, |sum, (name, value)| hash(name, value).wrapping_add(sum));
         let rank = if value(METRIC_NAME) == b"up" { 0 } else { NOT_UP };
@@ -61,18 +70,22 @@ pub(super) fn is_scraped(target: u64) -> bool {
     target & 1 == 1
 }
 
-/// A hash for each label that may be an external one. Its upper half depends only on the name.
-pub(super) fn label_hashes(pairs: &[Pair<'_>]) -> Vec<u32> {
-    let labels = pairs.iter().filter(|(name, _)| *name != METRIC_NAME.as_bytes());
-    labels
-        .map(|(name, value)| ((xxh3_64(name) as u32) << u16::BITS) | u32::from(xxh3_64(value) as u16))
-        .collect()
+/// Its upper half depends only on the name.
+pub(super) fn label_hash(name: &[u8], value: &[u8]) -> u32 {
+    ((xxh3_64(name) as u32) << u16::BITS) | u32::from(xxh3_64(value) as u16)
 }
 
-/// Whether two lists of [`label_hashes`] have different values for one name.
+pub(super) fn has_same_name(first: u32, second: u32) -> bool {
+    first >> u16::BITS == second >> u16::BITS
+}
+
+/// The [`label_hash`] that stands for the lack of a label.
+pub(super) fn absent(label: u32) -> u32 {
+    label >> u16::BITS << u16::BITS
+}
+
+/// Whether two lists of [`label_hash`] have different values for one name.
 pub(super) fn contradict(first: &[u32], second: &[u32]) -> bool {
     let mut own = first.iter().filter(|label| !second.contains(label));
-    own.any(|label| {
-        second.iter().any(|other| other >> u16::BITS == label >> u16::BITS && !first.contains(other))
-    })
+    own.any(|label| second.iter().any(|other| has_same_name(*other, *label) && !first.contains(other)))
 }

@@ -12,6 +12,7 @@ use super::{
     gaps::{LAG_MS_MAX, Standing},
     keys::{contradict, is_scraped},
     progress::{INTERVAL_MS_MAX, Progress},
+    sites::Example,
     targets::Target,
 };
 
@@ -34,6 +35,8 @@ pub(super) struct Lease {
     handed_over_ms: Option<i64>,
     #[prost(int64, optional, tag = "18")]
     resumed_ms: Option<i64>,
+    #[prost(message, optional, tag = "19")]
+    pub example: Option<Example>,
 }
 
 /// A replica that sends the target.

@@ -59,6 +59,8 @@ pub(super) struct Plan {
     pub replaced_ms: Option<i64>,
     /// A new cluster does not fit in the store.
     pub is_full: bool,
+    /// A cluster has other site labels than its rows were grouped by, so the decisions do not count.
+    pub is_outdated: bool,
 }
 
 struct Planner<'a> {
@@ -108,7 +110,13 @@ pub(super) fn plan(table: &Table, request: Request<'_>, now_ms: i64) -> Plan {
     for (at, key) in keys {
         planner.plan.rejections[at] = planner.origin(key, &origins[at], &of_origin[at]).err();
     }
-    planner.plan
+    let mut plan = planner.plan;
+    if plan.is_outdated {
+        // They would mix the progress of two sites.
+        plan.urgent.clear();
+        plan.notes.clear();
+    }
+    plan
 }
 
 impl Planner<'_> {
@@ -120,19 +128,29 @@ impl Planner<'_> {
         if origin.cluster.len().max(origin.replica.len()) > NAME_BYTES_MAX {
             return Err(Rejection::NameTooLong);
         }
-        let record = match self.record(&key) {
+        let mut record = match self.record(&key) {
             Some(record) => record,
             None => self.add_cluster(&key, origin)?,
         };
+        if origin.site_labels.as_ref().is_some_and(|labels| *labels != record.site_labels) {
+            self.plan.is_outdated = true;
+            return Ok(());
+        }
         let silence_ms = age_ms(record.seen_ms, self.now_ms);
         let is_expired = silence_ms >= self.timeouts.failover_ms;
         let mut may_succeed = silence_ms >= self.timeouts.failover_ms.saturating_mul(ELECTION_TIMEOUTS_MAX);
         let leases = self.leases_of(origin, &record);
+        let mut learned = record.site_labels.clone();
         for at in targets {
-            may_succeed |= self.target(*at, origin, &record, &leases);
+            may_succeed |= self.target(*at, origin, &record, &leases, &mut learned);
             self.require(self.plan.decisions[*at].need);
         }
-        if record.replica == origin.replica {
+        if learned != record.site_labels {
+            record.site_labels = learned;
+            self.plan.is_outdated = true;
+            self.plan.elections.insert(key, record);
+            self.require(Need::Confirmation);
+        } else if record.replica == origin.replica {
             // Half, so that the record is renewed in time by a replica that writes once per update timeout.
             if silence_ms >= self.timeouts.update_ms / 2 {
                 self.renew(key, record, if is_expired { Need::Confirmation } else { Need::Renewal });
@@ -200,7 +218,14 @@ impl Planner<'_> {
     }
 
     /// Decides about a target. Returns whether the origin has it in place of the elected replica, if that is silent.
-    fn target(&mut self, at: usize, origin: &Origin, record: &Record, leases: &Leases) -> bool {
+    fn target(
+        &mut self,
+        at: usize,
+        origin: &Origin,
+        record: &Record,
+        leases: &Leases,
+        learned: &mut Vec<u32>,
+    ) -> bool {
         let (target, replica) = (&self.request.targets[at], xxh3_64(origin.replica.as_bytes()));
         let key = lease::key(&leases.prefix, target.hash);
         let stored =
@@ -245,6 +270,9 @@ impl Planner<'_> {
                 return true;
             }
         };
+        if let Some(example) = &target.example {
+            lease.example.get_or_insert_with(|| example.clone()).teach(example, learned);
+        }
         lease.make_room(replica, if self.has_room(BYTES_MAX_FOR_WRITER) { WRITERS_MAX } else { WRITERS_MIN });
         // What the tenant has stated does not hold for a cluster label that an exporter has set.
         let is_stated_pair = origin.is_stated_pair && target.scraper.is_none();

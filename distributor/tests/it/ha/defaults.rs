@@ -71,6 +71,10 @@ async fn servers_that_are_no_pair_are_both_kept() {
         &["rack=x __replica__=a", "rack=y __replica__=a"],
         &["rack=x __replica__=a", "__replica__=b"],
         &["region=eu __replica__=a", "region=eu __replica__=b", "region=us __replica__=b"],
+        &["rack=x __replica__=a", "rack=y __replica__=b", "rack=x __replica__=b"],
+        &["rack=x __replica__=a", "rack=x __replica__=b", "rack=y __replica__=b"],
+        &["rack=x __replica__=a", "rack=x __replica__=b", "__replica__=b"],
+        &["__replica__=a", "__replica__=b", "rack=x __replica__=b"],
     ] {
         let stored = scrape(&start(FormatVersion::V5, ""), servers, 0..ROUNDS).await;
         let counts = Vec::from_iter(stored.iter().map(|(_, count)| *count));

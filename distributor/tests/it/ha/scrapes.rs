@@ -33,6 +33,14 @@ enum Layout {
     NameOfAPair,
     /// They are shards of one Prometheus.
     Cluster,
+    /// Everything but one unusual label.
+    AllButOneLabel,
+}
+
+impl Layout {
+    fn site_label(self) -> &'static str {
+        if self == Self::AllButOneLabel { "plant" } else { "site" }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -77,12 +85,12 @@ type Scrapes = BTreeMap<Labels, [Vec<i64>; 2]>;
 fn series(layout: Layout, site: &str, port: usize) -> Vec<Labels> {
     let (of_up, exported) = match layout {
         Layout::ReplicaNames => (site, site),
-        Layout::TargetsLabel | Layout::Cluster => ("db", "db"),
+        Layout::TargetsLabel | Layout::Cluster | Layout::AllButOneLabel => ("db", "db"),
         Layout::NameOfAPair => (site, "eu"),
         _ => (site, "db"),
     };
-    let instance =
-        format!("{}:{port}", if layout == Layout::ExportersLabelAndAddress { "localhost" } else { site });
+    let shares_address = matches!(layout, Layout::ExportersLabelAndAddress | Layout::AllButOneLabel);
+    let instance = format!("{}:{port}", if shares_address { "localhost" } else { site });
     let labels = |(name, cluster, table)| {
         // Only the first target has that label.
         let cluster = if layout == Layout::TargetsLabel && port > 0 { site } else { cluster };
@@ -91,7 +99,7 @@ fn series(layout: Layout, site: &str, port: usize) -> Vec<Labels> {
             ("cluster", cluster),
             ("instance", &instance),
             ("job", "db"),
-            ("site", site),
+            (layout.site_label(), site),
             ("table", table),
         ];
         Labels::from_pairs(pairs.into_iter().filter(|(_, value)| !value.is_empty())).unwrap()
@@ -100,7 +108,10 @@ fn series(layout: Layout, site: &str, port: usize) -> Vec<Labels> {
 }
 
 fn servers(layout: Layout, intervals: &[i64], rng: &mut StdRng) -> [Server; 4] {
-    let shares_names = matches!(layout, Layout::ReplicaNames | Layout::ExportersLabelAndReplicaNames);
+    let shares_names = matches!(
+        layout,
+        Layout::ReplicaNames | Layout::ExportersLabelAndReplicaNames | Layout::AllButOneLabel
+    );
     [("eu", 0), ("eu", 1), ("us", 0), ("us", 1)].map(|(site, replica)| {
         let targets = intervals.iter().enumerate().map(|(port, &interval)| Target {
             interval,
@@ -166,7 +177,7 @@ async fn check(layout: Layout, event: Event, seed: u64, faults: &mut Vec<String>
     let (mut pair, round) = (Pair::new(""), intervals.iter().copied().fold(15, i64::max));
     pair.distributors.push(pair.start());
     // Some cases run without the setting.
-    if seed % 5 > 2 {
+    if seed % 5 > 2 || layout == Layout::AllButOneLabel {
         pair.set_limits("");
         pair.fake.lock().format = FormatVersion::V5;
     }
@@ -203,8 +214,13 @@ async fn check(layout: Layout, event: Event, seed: u64, faults: &mut Vec<String>
     }
     for (labels, scraped) in scrapes {
         let samples = pair.fake.lock().of(&labels.to_string()).samples;
-        let stored = Vec::from_iter(samples.iter().map(|sample| (sample.0 - NOW_MS) / 1000));
-        let event = if labels.get("site") == Some("eu") { event } else { Event::Nothing };
+        let mut stored = Vec::from_iter(samples.iter().map(|sample| (sample.0 - NOW_MS) / 1000));
+        let event = if labels.get(layout.site_label()) == Some("eu") { event } else { Event::Nothing };
+        // The first scrape may come from both replicas, if the sites' label is learned in between.
+        let interval = scraped[0][1] - scraped[0][0];
+        if layout == Layout::AllButOneLabel && stored.get(1).is_some_and(|time| *time < interval) {
+            stored.remove(usize::from(stored.get(2) == Some(&(stored[0] + interval))));
+        }
         if !is_right(&stored, &scraped, event) || !samples.is_sorted_by_key(|sample| f64::from_bits(sample.1))
         {
             faults.push(format!("{layout:?}, {event:?}, seed {seed}, {labels}: {stored:?} of {scraped:?}"));
@@ -253,6 +269,7 @@ async fn every_scrape_is_stored_once() {
             Layout::TargetsLabel,
             Layout::NameOfAPair,
             Layout::Cluster,
+            Layout::AllButOneLabel,
         ] {
             for event in [
                 Event::Nothing,
