@@ -47,7 +47,7 @@ pub struct TemplateMetadata<'a> {
 /// The parts of a template's lines that a query needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WantedParts {
-    /// One flag per part of the line.
+    /// One flag per part of the line. The line has no parts unless [`WantedValues::has_text`].
     pub line: Vec<bool>,
     /// One flag per metadata name.
     pub metadata: Vec<bool>,
@@ -123,12 +123,7 @@ impl Wanted {
             Piece::Clock(_) => time = true,
             _ => {}
         };
-        template
-            .line
-            .iter()
-            .zip(&parts.line)
-            .filter(|(_, wanted)| **wanted)
-            .for_each(|(piece, _)| add(piece));
+        template.line.with(&parts.line).filter(|(_, wanted)| *wanted).for_each(|(piece, _)| add(piece));
         let metadata = template.metadata.iter().zip(&parts.metadata).filter(|(_, wanted)| **wanted);
         metadata.flat_map(|((_, value), _)| value).for_each(&mut add);
         columns.retain(|c| Some(*c) != number);
@@ -215,15 +210,15 @@ impl LogBlockReader {
         }
         let mut alike: HashMap<(String, Vec<Piece>, Option<usize>), usize> = HashMap::new();
         let mut of = |(number, template): (usize, &Template)| {
-            let parts: Vec<LinePart<'_>> =
-                template.line.iter().map(|piece| self.opened.part(piece)).collect();
+            let line: &[Piece] = if values.has_text { &template.line } else { &[] };
+            let parts = Vec::from_iter(line.iter().map(|piece| self.opened.part(piece)));
             let names = template.metadata.iter().map(|(name, _)| name.as_str()).collect();
             let wanted = wanted(&parts, &TemplateMetadata { names, has_more: template.more })?;
             let mut wanted = Wanted::new(number, template, wanted);
             if !wanted.parts.metadata.contains(&true)
                 && let Some(text) = wanted.parts.alike.take()
             {
-                let values = template.line.iter().zip(&wanted.parts.line).filter(|(_, wanted)| **wanted);
+                let values = template.line.with(&wanted.parts.line).filter(|(_, wanted)| *wanted);
                 let values = values.map(|(piece, _)| piece.clone()).collect();
                 wanted.like = *alike.entry((text, values, wanted.number)).or_insert(number);
             }
@@ -446,8 +441,8 @@ impl LogRows {
         metadata: &mut MetadataBuf,
     ) {
         let row = self.row(i);
-        for (piece, is_wanted) in template.line.iter().zip(&wanted.parts.line) {
-            if *is_wanted || matches!(piece, Piece::Text(_)) {
+        for (piece, is_wanted) in template.line.with(&wanted.parts.line) {
+            if is_wanted || matches!(piece, Piece::Text(_)) {
                 row.write(std::slice::from_ref(piece), line);
             } else {
                 line.push('0');

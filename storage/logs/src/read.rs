@@ -18,7 +18,9 @@ use object_store::ObjectStore;
 use sextant_compile_once::compile_once;
 use sextant_model::{LineFilter, Matcher, TenantId, ToldBy};
 use sextant_shard::LineDeletion;
-use sextant_storage::{BlockCache, BlockMeta, LOGS, Objects, ReadScheduler, ReadStats, Result, Tombstone};
+use sextant_storage::{
+    BlockCache, BlockMeta, LOGS, Objects, ReadScheduler, ReadStats, Result, Tombstone, names,
+};
 
 pub use self::{
     ahead::LogColumns,
@@ -490,6 +492,11 @@ impl LogBlockReader {
             }
             let all = self.opened.templates.iter().enumerate().zip(seen).filter(|(_, seen)| *seen);
             for ((i, template), _) in all {
+                if !template.line.is_valid() {
+                    return Err(self
+                        .objects
+                        .nonsense(names::TEMPLATES, "template is not a valid format string"));
+                }
                 has_times |= match is_cut_by_line {
                     true => self.mark_all(template, &mut used),
                     false => mark(i, template, &mut used),

@@ -1,5 +1,7 @@
 //! Reconstructs text from a template and columns.
 
+use std::{ops::Deref, sync::OnceLock};
+
 use sextant_shard::ROW_ID;
 
 use super::{
@@ -9,10 +11,48 @@ use super::{
     template::{Piece, TemplateText, parse},
 };
 
+/// The pieces of a template's line. They are parsed on first use, because most queries need few templates or none.
+#[derive(Debug)]
+pub(crate) struct Line {
+    format: String,
+    pieces: OnceLock<Option<Vec<Piece>>>,
+}
+
+impl Line {
+    fn pieces(&self) -> Option<&[Piece]> {
+        self.pieces.get_or_init(|| parse(&self.format)).as_deref()
+    }
+
+    /// An invalid line has no pieces, and reading its rows must fail.
+    pub fn is_valid(&self) -> bool {
+        self.pieces().is_some()
+    }
+
+    /// Its first pieces, each with one of `flags`. Without flags, it is not parsed.
+    pub fn with<'a>(&'a self, flags: &'a [bool]) -> impl Iterator<Item = (&'a Piece, bool)> {
+        let pieces: &[Piece] = if flags.is_empty() { &[] } else { self };
+        pieces.iter().zip(flags.iter().copied())
+    }
+
+    /// At least the number of its pieces.
+    pub fn pieces_max(&self) -> usize {
+        2 * memchr::memchr_iter(b'{', self.format.as_bytes()).count() + 1
+    }
+}
+
+impl Deref for Line {
+    type Target = [Piece];
+
+    #[inline]
+    fn deref(&self) -> &[Piece] {
+        self.pieces().unwrap_or_default()
+    }
+}
+
 /// A parsed template.
 #[derive(Debug)]
 pub(crate) struct Template {
-    pub line: Vec<Piece>,
+    pub line: Line,
     pub metadata: Vec<(String, Vec<Piece>)>,
     /// The value of [`ROW_ID`], if any. It is kept out of `metadata`, which hides it from queries.
     pub row_id: Vec<Piece>,
@@ -20,22 +60,28 @@ pub(crate) struct Template {
 }
 
 impl Template {
-    /// Returns `None` if a format string is invalid.
-    pub fn new(text: &TemplateText) -> Option<Self> {
-        let metadata = text.metadata.iter().map(|(name, value)| Some((name.clone(), parse(value)?)));
+    /// Returns `None` if a format string of the metadata is invalid.
+    pub fn new(text: TemplateText) -> Option<Self> {
+        let metadata = text.metadata.into_iter().map(|(name, value)| Some((name, parse(&value)?)));
         let mut metadata: Vec<(String, Vec<Piece>)> = metadata.collect::<Option<_>>()?;
         let at = metadata.iter().position(|(name, _)| name == ROW_ID);
         let row_id = at.map(|at| metadata.remove(at).1).unwrap_or_default();
-        Some(Self { line: parse(&text.line)?, metadata, row_id, more: text.more })
+        Some(Self {
+            line: Line { format: text.line, pieces: OnceLock::new() },
+            metadata,
+            row_id,
+            more: text.more,
+        })
     }
 
-    /// Approximate memory usage in bytes.
+    /// Approximate memory usage in bytes, once its line is parsed.
     pub fn memory(&self) -> usize {
         let of = |piece: &Piece| {
             size_of::<Piece>() + if let Piece::Text(text) = piece { text.capacity() } else { 0 }
         };
         let metadata = self.metadata.iter().flat_map(|(_, pieces)| pieces);
-        size_of::<Self>() + self.metadata.len() * 64 + self.line.iter().chain(metadata).map(of).sum::<usize>()
+        let line = 2 * self.line.format.len() + self.line.pieces_max() * size_of::<Piece>();
+        size_of::<Self>() + line + self.metadata.len() * 64 + metadata.map(of).sum::<usize>()
     }
 }
 

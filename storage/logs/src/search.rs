@@ -339,7 +339,7 @@ impl Needle {
             let words = block.opened.outline.words.get();
             let is_in = |text: &[u8]| memmem::find(text, other.as_bytes()).is_some();
             self.text.contains(letter)
-                && (words.list == WordList::Some || is_in(&words.text) || is_in(block.opened.index.text()))
+                && (words.list == WordList::Some || is_in(&words.text) || is_in(block.opened.index().text()))
         };
         self.ignores_case && OTHER_SPELLINGS.iter().any(has)
     }
@@ -398,7 +398,7 @@ impl Needle {
 
     fn by_templates(&self, block: &LogBlockReader) -> ByTemplates {
         let (opened, length) = (&block.opened, self.text.len());
-        let index = &opened.index;
+        let index = opened.index();
         // Bitmasks of the value classes that can contain the search string: all of them, the string classes, and those
         // that no index covers.
         let (mut fitting, mut texts, mut unknown) = (0, 0, 0);

@@ -205,7 +205,7 @@ pub(crate) fn parse(format: &str) -> Option<Vec<Piece>> {
     let mut pieces = Vec::new();
     let mut text = String::new();
     let mut rest = format;
-    while let Some(at) = rest.find(['{', '}']) {
+    while let Some(at) = memchr::memchr2(b'{', b'}', rest.as_bytes()) {
         text.push_str(&rest[..at]);
         rest = &rest[at..];
         if rest.starts_with("{{") || rest.starts_with("}}") {
@@ -229,8 +229,12 @@ pub(crate) fn parse(format: &str) -> Option<Vec<Piece>> {
 }
 
 fn placeholder(text: &str) -> Option<(Piece, &str)> {
-    let (inner, after) = text.strip_prefix('{')?.split_once('}')?;
-    let (argument, format) = inner.split_once(':').unwrap_or((inner, "0"));
+    // These are a few bytes long, for which a searcher takes longer to set up than to run.
+    fn split(text: &str, at: u8) -> Option<(&str, &str)> {
+        text.bytes().position(|b| b == at).map(|at| (&text[..at], &text[at + 1..]))
+    }
+    let (inner, after) = split(text.strip_prefix('{')?, b'}')?;
+    let (argument, format) = split(inner, b':').unwrap_or((inner, "0"));
     let is_column = argument.parse().ok().filter(|&a: &usize| a >= FIRST_COLUMN);
     if let Some(argument) = is_column {
         let width = match format.strip_prefix('.').and_then(|f| f.strip_suffix('f')) {

@@ -76,7 +76,7 @@ impl LogBlockReader {
             Piece::Text(text) => out.push_str(text),
             _ => out.push_str(if is_wanted { value } else { "0" }),
         };
-        template.line.iter().zip(&parts.line).for_each(|(piece, wanted)| write(piece, *wanted, line));
+        template.line.with(&parts.line).for_each(|(piece, wanted)| write(piece, wanted, line));
         for ((name, pieces), _) in template.metadata.iter().zip(&parts.metadata).filter(|(_, w)| **w) {
             metadata.push(name, |out| pieces.iter().for_each(|piece| write(piece, true, out)));
         }

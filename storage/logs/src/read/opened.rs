@@ -1,6 +1,9 @@
 //! Metadata that every read of a log block needs.
 
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
 
 use futures::TryFutureExt;
 use parquet::{arrow::parquet_to_arrow_schema, file::metadata::ParquetMetaData};
@@ -47,7 +50,7 @@ pub(crate) struct OpenedLines {
     pub metadata: MetadataColumns,
     pub streams: StreamTable,
     pub templates: Vec<Template>,
-    pub index: TemplateIndex,
+    index: OnceLock<TemplateIndex>,
     pub outline: Outline,
 }
 
@@ -106,11 +109,12 @@ impl OpenedLines {
             + outline.words.memory();
         let streams = StreamTable::open(objects, &sums, streams, runs, stats)?;
         let texts = read_templates(objects.path(names::TEMPLATES).as_ref(), templates)?;
-        let templates: Option<Vec<Template>> = texts.iter().map(Template::new).collect();
+        let templates: Option<Vec<Template>> = texts.into_iter().map(Template::new).collect();
         let templates = templates
             .ok_or_else(|| objects.nonsense(names::TEMPLATES, "template is not a valid format string"))?;
-        let index = TemplateIndex::new(&templates, |piece| part_of(piece, &holds));
-        let memory = memory + index.memory() + templates.iter().map(Template::memory).sum::<usize>();
+        let memory = memory
+            + TemplateIndex::memory(&templates)
+            + templates.iter().map(Template::memory).sum::<usize>();
         let metadata = MetadataColumns::new(&columns, filled, &templates).ok_or_else(|| {
             objects.nonsense(names::LINES, format!("{FILLED_KEY} does not fit the columns"))
         })?;
@@ -129,7 +133,7 @@ impl OpenedLines {
             metadata,
             streams,
             templates,
-            index,
+            index: OnceLock::new(),
             outline,
         });
         objects.cache().put_parsed(key, opened.clone(), memory);
@@ -140,15 +144,18 @@ impl OpenedLines {
 impl OpenedLines {
     /// Converts a template piece to a description of its text.
     pub fn part<'a>(&self, piece: &'a Piece) -> LinePart<'a> {
-        part_of(piece, &self.holds)
+        match piece {
+            Piece::Text(text) => LinePart::Text(text),
+            Piece::Clock(_) => LinePart::Value(Holds::Time),
+            Piece::Value { column, .. } => {
+                LinePart::Value(self.holds.get(*column).copied().unwrap_or(Holds::Any))
+            }
+        }
     }
-}
 
-fn part_of<'a>(piece: &'a Piece, holds: &[Holds]) -> LinePart<'a> {
-    match piece {
-        Piece::Text(text) => LinePart::Text(text),
-        Piece::Clock(_) => LinePart::Value(Holds::Time),
-        Piece::Value { column, .. } => LinePart::Value(holds.get(*column).copied().unwrap_or(Holds::Any)),
+    /// It is built for the first search of rows that no word index covers.
+    pub fn index(&self) -> &TemplateIndex {
+        self.index.get_or_init(|| TemplateIndex::new(&self.templates, |piece| self.part(piece)))
     }
 }
 

@@ -28,7 +28,7 @@ use crate::{
     metadata::{Holder, shared::NameFinder},
     pages::{GROUP_PAGES, PAGE_ROWS, PageSet},
     read::{self, Column, LogBlockReader, TEMPLATE, Typed},
-    render::Template,
+    render::{Line, Template},
     table::FIXED,
     template::Piece,
     tokens::{address_middles, of_id, of_word, words},
@@ -241,13 +241,14 @@ impl FieldSearch {
     }
 
     /// Returns the columns in which a template's text may contain the value, or `None` if the columns cannot decide.
-    fn in_text(&self, line: &[Piece], block: &LogBlockReader) -> Option<Vec<usize>> {
-        let parts: Vec<LinePart<'_>> = line.iter().map(|piece| block.opened.part(piece)).collect();
-        let (is_whole, looks) = match &self.source {
+    fn in_text(&self, line: &Line, block: &LogBlockReader) -> Option<Vec<usize>> {
+        let looks_at = match &self.source {
             FieldSource::Metadata => return Some(Vec::new()),
-            FieldSource::Pairs(looks_at) => (true, looks_at(&parts)),
-            FieldSource::Text => (false, None),
+            FieldSource::Pairs(looks_at) => Some(looks_at),
+            FieldSource::Text => None,
         };
+        let parts: Vec<LinePart<'_>> = line.iter().map(|piece| block.opened.part(piece)).collect();
+        let (is_whole, looks) = (looks_at.is_some(), looks_at.and_then(|looks_at| looks_at(&parts)));
         let mut columns = Vec::new();
         for (i, part) in parts.iter().enumerate() {
             let holds = match part {

@@ -45,35 +45,42 @@ impl Lists {
 /// Assigns IDs to distinct items and records the templates that have each.
 struct Numbering<T> {
     numbers: HashMap<T, u32>,
-    /// (item ID, template) pairs in template order.
+    things: Vec<T>,
+    /// By item, the number of its templates and the last of them.
+    seen: Vec<(u32, u32)>,
+    /// Distinct (item ID, template) pairs in template order.
     found: Vec<(u32, u32)>,
 }
 
 impl<T: Hash + Eq + Copy> Numbering<T> {
     fn new() -> Self {
-        Self { numbers: HashMap::new(), found: Vec::new() }
+        Self { numbers: HashMap::new(), things: Vec::new(), seen: Vec::new(), found: Vec::new() }
     }
 
     fn add(&mut self, thing: T, template: u32) {
-        let next = self.numbers.len() as u32;
-        self.found.push((*self.numbers.entry(thing).or_insert(next), template));
+        let number = *self.numbers.entry(thing).or_insert_with(|| {
+            self.things.push(thing);
+            self.seen.push((0, u32::MAX));
+            self.things.len() as u32 - 1
+        });
+        let (count, last) = &mut self.seen[number as usize];
+        if std::mem::replace(last, template) != template {
+            *count += 1;
+            self.found.push((number, template));
+        }
     }
 
     /// Returns the distinct items in ID order and the templates that have each.
-    fn finish(mut self) -> (Vec<T>, Lists) {
-        self.found.sort_unstable();
-        self.found.dedup();
-        let mut things: Vec<(u32, T)> = self.numbers.into_iter().map(|(thing, n)| (n, thing)).collect();
-        things.sort_unstable_by_key(|(n, _)| *n);
-        let mut ends = vec![0u32; things.len()];
-        self.found.iter().for_each(|(n, _)| ends[*n as usize] += 1);
-        let mut end = 0;
-        for count in &mut ends {
-            end += *count;
-            *count = end;
+    fn finish(self) -> (Vec<T>, Lists) {
+        let starts =
+            self.seen.iter().scan(0, |start, (count, _)| Some(std::mem::replace(start, *start + count)));
+        let (mut ends, mut templates) = (Vec::from_iter(starts), vec![0; self.found.len()]);
+        for (number, template) in self.found {
+            let end: &mut u32 = &mut ends[number as usize];
+            templates[*end as usize] = template;
+            *end += 1;
         }
-        let templates = self.found.into_iter().map(|(_, template)| template).collect();
-        (things.into_iter().map(|(_, thing)| thing).collect(), Lists { ends, templates })
+        (self.things, Lists { ends, templates })
     }
 }
 
@@ -89,7 +96,7 @@ impl TemplateIndex {
         let mut out = Self::default();
         for (number, template) in (0..).zip(templates) {
             let (mut before, mut kinds, mut short_hex) = (None, 0, 0);
-            for piece in &template.line {
+            for piece in &*template.line {
                 let (first, last) = match part(piece) {
                     LinePart::Text(text) => {
                         let (Some(first), Some(last)) = (text.bytes().next(), text.bytes().last()) else {
@@ -128,11 +135,9 @@ impl TemplateIndex {
         &self.text
     }
 
-    /// Memory usage in bytes.
-    pub fn memory(&self) -> usize {
-        let lists = [&self.having, &self.at_border].map(|l| l.ends.len() + l.templates.len());
-        let numbers = self.ends.len() + lists.iter().sum::<usize>();
-        self.text.len() + numbers * 4 + size_of_val(&self.borders[..]) + self.holds.len() * 3
+    /// Approximate memory usage in bytes of the index of some templates. They share most literals, so it is mostly its lists.
+    pub fn memory(templates: &[Template]) -> usize {
+        templates.iter().map(|template| template.line.pieces_max() * 2 * size_of::<u32>()).sum()
     }
 
     /// Returns the templates with a literal that contains the search string. May yield duplicates.

@@ -53,7 +53,7 @@ pub(crate) const BLOCK_WEIGHT_MAX: usize = 32_000;
 /// A template with more bytes is long. It is created for its first line only on credit.
 const SHORT_BYTES_MAX: usize = 256;
 /// The bytes of long templates that a block may create before any of them recurs.
-const CREDIT_BYTES: usize = 32 << 10;
+const CREDIT_BYTES: usize = 16 << 10;
 /// A long template that recurs adds this many times its bytes to the credit.
 const REPAYMENT: usize = 4;
 

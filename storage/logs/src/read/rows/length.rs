@@ -18,7 +18,7 @@ impl LogBlockReader {
         stats: &ReadStats,
     ) -> Result<Option<LogRows>> {
         let mark = |_: usize, template: &Template, used: &mut [bool]| {
-            for piece in &template.line {
+            for piece in &*template.line {
                 if let Piece::Value { column, .. } = piece
                     && let Some(kind) = self.opened.kinds.get(*column)
                 {
