@@ -159,6 +159,9 @@ pub(crate) struct Column {
     ends: Vec<i32>,
 }
 
+/// A column keeps a buffer of up to this size for the next row group.
+const KEPT_TEXT_BYTES: usize = 1 << 20;
+
 /// All columns of a writer.
 #[derive(Debug)]
 pub(crate) struct Columns {
@@ -366,6 +369,15 @@ impl Columns {
         self.push_text(id, row, value);
     }
 
+    /// Makes room for `factor` times the text so far, up to `bytes_max` in all. A growing buffer would take three times its size.
+    pub fn expect(&mut self, factor: usize, bytes_max: usize) {
+        let bytes: usize = self.all.iter().map(|column| column.text.len()).sum();
+        let more = factor.min(bytes_max / bytes.max(1)).saturating_sub(1);
+        for Column { text, .. } in &mut self.all {
+            text.reserve_exact(text.len() * more);
+        }
+    }
+
     /// The columns that have a value in this row group.
     pub fn filled(&self) -> Vec<ColumnId> {
         (0..self.all.len() as ColumnId).filter(|&id| !self.get(id).rows.is_empty()).collect()
@@ -436,6 +448,8 @@ impl Column {
         self.ints.clear();
         self.ids.clear();
         self.text.clear();
+        // The word index, which is built next, can then use the memory of long text.
+        self.text.shrink_to(KEPT_TEXT_BYTES);
         self.ends.clear();
     }
 

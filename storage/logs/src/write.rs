@@ -210,6 +210,9 @@ fn sample(rows: &[LogRow]) -> impl ExactSizeIterator<Item = &LogRow> {
     parts.map(|(i, part)| &part[(i.wrapping_mul(0x9e37_79b9) >> 16) % part.len()])
 }
 
+/// One part in this many of a row group predicts the size of its columns.
+const FIRST_PART: usize = 16;
+
 /// Number of lines prefetched at a time.
 const AHEAD: usize = 64;
 
@@ -321,6 +324,9 @@ impl Writer {
         for (i, row) in rows.iter().enumerate() {
             if i % AHEAD == 0 {
                 fetch(source, &rows[i..n.min(i + AHEAD)]);
+            }
+            if i == n / FIRST_PART {
+                self.splitter.columns.expect(FIRST_PART + 1, 2 * GROUP_BYTES);
             }
             let line = source.line(row);
             let guard = &mut self.guards[row.stream as usize];

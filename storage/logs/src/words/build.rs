@@ -24,6 +24,8 @@ const ID_MAX: usize = 64;
 const DATA_SHARE: usize = 16;
 /// Keys take eight bytes each while they are collected.
 const KEYS_MAX: usize = 3 << 20;
+/// Text that is mostly ids has a key for about this many bytes. Memory that is reserved for more is never touched.
+const BYTES_PER_KEY: usize = 16;
 /// A key in more parts than this is [`ANYWHERE`].
 const PARTS_MAX: usize = 16;
 const BUCKET_KEYS: usize = 4 << 10;
@@ -36,7 +38,7 @@ pub(crate) fn build(lines: &[(u32, &str)], encoder: &mut ColumnEncoder) -> Resul
     let (mut covered, mut unlisted, mut masks) = (List::default(), List::default(), Masks::default());
     let (mut words, mut classes) = (HashMap::<&[u8], List>::new(), HashMap::<Class, List>::new());
     // Each key with its part in the lower half.
-    let mut keys: Vec<u64> = Vec::new();
+    let mut keys: Vec<u64> = Vec::with_capacity((text_bytes / BYTES_PER_KEY).min(KEYS_MAX));
     let take = |room: &mut usize, bytes: usize| room.checked_sub(bytes).map(|left| *room = left).is_some();
     for &(row, line) in lines {
         let (line, has_room) = (line.as_bytes(), keys.len() < KEYS_MAX);
