@@ -86,6 +86,17 @@ impl ColumnEncoder {
         self.chunk(field, values, encoding, None, values.len()).map_err(write_error)
     }
 
+    /// Encodes timestamps. Deltas are smaller if lines come at regular times, or their clock has few digits.
+    pub fn times(&mut self, field: &FieldRef, times: &[i64]) -> Result<Chunk> {
+        let split = self.whole(field, Values::Numbers(times), false)?;
+        if self.format < LogFormat::V4 {
+            return Ok(split);
+        }
+        let deltas =
+            self.chunk(field, Values::Numbers(times), Encoding::DELTA_BINARY_PACKED, None, times.len());
+        Ok(std::cmp::min_by_key(split, deltas.map_err(write_error)?, |chunk| chunk.close.bytes_written))
+    }
+
     /// Encodes a nullable column of `total` rows. `rows` lists the non-null rows in ascending order.
     pub fn some(
         &mut self,
@@ -246,9 +257,12 @@ impl ColumnEncoder {
             bits::put_levels(&rows[present.clone()], here.start, here.len(), &mut buf);
         }
         self.page.clear();
-        match encoding {
-            Encoding::RLE_DICTIONARY => {
+        match (encoding, values) {
+            (Encoding::RLE_DICTIONARY, _) => {
                 bits::put_codes(&self.codes[present.clone()], self.firsts.len(), &mut self.page)
+            }
+            (Encoding::DELTA_BINARY_PACKED, Values::Numbers(all)) => {
+                bits::put_times(&all[present.clone()], &mut self.page)
             }
             _ => values.put(present.clone(), &mut self.page),
         }

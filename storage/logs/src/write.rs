@@ -356,10 +356,8 @@ impl Writer {
         let times: Vec<i64> = rows.iter().map(|r| r.timestamp_ns).collect();
         let mut chunks = self.numbers(&streams, &templates)?;
         let [_, ts, _, dt] = fixed_fields().map(Arc::new);
-        for (field, values, may_repeat) in [(ts, &times, false), (dt, &dts, true)] {
-            let chunk = self.encoder.whole(&field, Values::Numbers(values), may_repeat)?;
-            chunks.push((field, chunk));
-        }
+        chunks.push((ts.clone(), self.encoder.times(&ts, &times)?));
+        chunks.push((dt.clone(), self.encoder.whole(&dt, Values::Numbers(&dts), true)?));
         let group = self.runs.len() as u32;
         for id in self.splitter.end_group() {
             self.use_column(id);

@@ -87,12 +87,37 @@ pub fn put_split<N: Copy + Into<i64>>(numbers: &[N], out: &mut Vec<u8>) {
     }
 }
 
+/// The numbers in a block and in a miniblock of `DELTA_BINARY_PACKED`.
+const BLOCK: usize = 128;
+const MINIBLOCK: usize = 32;
+
+fn put_delta_header<N: Copy + Into<i64>>(numbers: &[N], out: &mut Vec<u8>) {
+    [BLOCK, BLOCK / MINIBLOCK, numbers.len()].into_iter().for_each(|n| varint::put(out, n as u64));
+    varint::put_zigzag(out, numbers.first().map_or(0, |&n| n.into()));
+}
+
+/// `DELTA_BINARY_PACKED`, for times that mostly ascend. Each delta takes whole bytes, so that zstd finds those that repeat.
+pub fn put_times(times: &[i64], out: &mut Vec<u8>) {
+    put_delta_header(times, out);
+    let deltas = Vec::from_iter(times.array_windows().map(|[first, next]| next.wrapping_sub(*first)));
+    for block in deltas.chunks(BLOCK) {
+        // A step back wraps around, which widens only its own miniblock.
+        varint::put_zigzag(out, 0);
+        let widths = out.len();
+        out.resize(widths + BLOCK / MINIBLOCK, 0);
+        for (i, miniblock) in block.chunks(MINIBLOCK).enumerate() {
+            let bytes = 8 - miniblock.iter().fold(0, |all, n| all | n).leading_zeros() as usize / 8;
+            out[widths + i] = 8 * bytes as u8;
+            let end = out.len() + MINIBLOCK * bytes;
+            miniblock.iter().for_each(|delta| out.extend_from_slice(&delta.to_le_bytes()[..bytes]));
+            out.resize(end, 0);
+        }
+    }
+}
+
 /// `DELTA_BINARY_PACKED`, for string lengths.
 pub fn put_lengths(lengths: &[i32], out: &mut Vec<u8>) {
-    const BLOCK: usize = 128;
-    const MINIBLOCK: usize = 32;
-    [BLOCK, BLOCK / MINIBLOCK, lengths.len()].into_iter().for_each(|n| varint::put(out, n as u64));
-    varint::put_zigzag(out, lengths.first().map_or(0, |&n| n.into()));
+    put_delta_header(lengths, out);
     let deltas: Vec<i32> = lengths.windows(2).map(|pair| pair[1] - pair[0]).collect();
     for block in deltas.chunks(BLOCK) {
         let least = block.iter().copied().min().unwrap_or(0);

@@ -63,3 +63,22 @@ fn columns_of_every_density_and_variety_come_back() {
         }
     }
 }
+
+#[test]
+fn times_come_back_and_regular_ones_take_little_room() {
+    let (mut rng, mut encoder) =
+        (StdRng::seed_from_u64(5), ColumnEncoder::new(&LogBlockOptions::default()).unwrap());
+    let field = Arc::new(Field::new("ts", arrow_schema::DataType::Int64, false));
+    for total in [1, 2, 33, 129, 130, 1000, 2 * PAGE_ROWS + 77] {
+        // Streams of 300 lines that cover the same time.
+        let regular =
+            (0..total as i64).map(|row| 1_700_000_000_000_000_000 + row % 300 * 999_999_937 + row / 300);
+        let extreme = (0..total).map(|row| [i64::MIN, 0, i64::MAX, -1][row / 50 % 4]);
+        let random = Vec::from_iter((0..total).map(|_| rng.random()));
+        for (times, bytes_per_row) in [(regular.collect(), 1), (extreme.collect(), 1), (random, 9)] {
+            let chunk = encoder.times(&field, &times).unwrap();
+            assert!(chunk.close.bytes_written as usize <= 150 + total * bytes_per_row, "{total}");
+            assert_eq!(read_back(field.clone(), chunk).as_ref(), &Int64Array::from(times), "{total}");
+        }
+    }
+}
