@@ -118,7 +118,11 @@ fn period_of(encoded: &[u8]) -> (Period, usize) {
 }
 
 /// The part of a row group's counts that belongs to a run. `after` is the end of the previous run's part, or else 0.
+#[inline]
 pub(super) fn counts_of(encoded: &[u8], after: usize, run: &Run) -> Range<usize> {
+    if encoded.is_empty() {
+        return 0..0;
+    }
     let (period, header) = period_of(encoded);
     let start = after.max(header);
     let end = || {
@@ -131,13 +135,9 @@ pub(super) fn counts_of(encoded: &[u8], after: usize, run: &Run) -> Range<usize>
     start..end().unwrap_or(start)
 }
 
-/// The counts of a row group that has only some of the runs, given their results of [`counts_of`] in order.
-pub(super) fn with_only(encoded: &[u8], parts: impl Iterator<Item = Range<usize>>) -> Vec<u8> {
-    let mut out = encoded[..period_of(encoded).1].to_vec();
-    for part in parts {
-        out.extend_from_slice(&encoded[part]);
-    }
-    out
+/// The start of a row group's counts, which the results of [`counts_of`] for any of its runs may follow.
+pub(super) fn header(encoded: &[u8]) -> &[u8] {
+    &encoded[..period_of(encoded).1]
 }
 
 pub(super) fn decode(encoded: &[u8], runs: &[Run]) -> Option<Vec<Run>> {
@@ -202,7 +202,7 @@ mod tests {
                 assert_eq!(period.slot_of(piece.min_ns), period.slot_of(piece.max_ns));
                 assert_eq!(piece.bytes, 7 * own.len() as u64);
             }
-            assert_eq!(with_only(&encoded, std::iter::once(counts_of(&encoded, 0, &run))), encoded);
+            assert_eq!([header(&encoded), &encoded[counts_of(&encoded, 0, &run)]].concat(), encoded);
             // This is the first step of its decoder.
             assert_eq!(varint::count(&mut &encoded[..], 3).is_some(), period == MINUTE);
         }

@@ -89,13 +89,59 @@ pub(crate) struct Outline {
     pub tokens: Tokens,
 }
 
+impl Outline {
+    /// Whether its word indexes are those of these row groups.
+    pub fn fits(&self, groups: &[GroupRuns]) -> bool {
+        let fits = |(index, group): (&Option<WordIndex>, &GroupRuns)| {
+            index.as_ref().is_none_or(|it| it.rows <= group.rows)
+        };
+        [0, groups.len()].contains(&self.word_indexes.len()) && self.word_indexes.iter().zip(groups).all(fits)
+    }
+}
+
 /// The parts of a sidecar that grow with the streams.
 pub(crate) struct RunTable {
-    pub groups: Vec<GroupRuns>,
-    /// By row group, the offset of each run in the sidecar, and the end of the last.
-    pub offsets: Vec<Vec<u64>>,
+    section: Bytes,
+    /// The offset in the sidecar at which that ends.
+    end: u64,
     /// The encoded counts of each row group. Empty in blocks of older releases.
     pub minutes: Vec<Vec<u8>>,
+}
+
+impl RunTable {
+    /// Passes on each run, after the number of its row group and before its bytes in the sidecar. Returns the row groups without their
+    /// runs, or `None` if the table is invalid or `each` fails.
+    pub fn walk(&self, mut each: impl FnMut(usize, Run, Range<u64>) -> Option<()>) -> Option<Vec<GroupRuns>> {
+        let (r, mut groups) = (&mut &self.section[..], Vec::new());
+        for number in 0..varint::count(r, 3)? {
+            let rows = u32::try_from(varint::get(r)?).ok()?;
+            let (min_ns, mut max_ns, mut start) = (varint::get_zigzag(r)?, i64::MIN, 0u32);
+            for _ in 0..varint::count(r, 5)? {
+                let offset = self.end - r.len() as u64;
+                let run = decode_run(r, min_ns, start)?;
+                max_ns = max_ns.max(run.max_ns);
+                start = start.checked_add(run.rows)?;
+                each(number, run, offset..self.end - r.len() as u64)?;
+            }
+            groups.push((start == rows).then(|| GroupRuns { rows, min_ns, max_ns, runs: Vec::new() })?);
+        }
+        r.is_empty().then_some(groups)
+    }
+
+    /// The row groups with their runs.
+    pub fn groups(&self) -> Option<Vec<GroupRuns>> {
+        let mut all: Vec<Vec<Run>> = Vec::new();
+        let mut groups = self.walk(|group, run, _| {
+            all.resize_with(group + 1, Vec::new);
+            all[group].push(run);
+            Some(())
+        })?;
+        for (group, mut runs) in groups.iter_mut().zip(all) {
+            runs.shrink_to_fit();
+            group.runs = runs;
+        }
+        Some(groups)
+    }
 }
 
 /// How complete a word list is.
@@ -409,13 +455,13 @@ fn entry_bytes(tokens: &[u8]) -> usize {
 }
 
 /// Decodes the start of a sidecar, up to the header of its hash table.
-pub(crate) fn decode(object: &str, bytes: &[u8]) -> Result<(Outline, RunTable)> {
+pub(crate) fn decode(object: &str, bytes: &Bytes) -> Result<(Outline, RunTable)> {
     let bad = || StorageError::corrupt(object, "malformed sidecar sections");
     let sections = sections(object, bytes)?;
     let part = |i: usize| bytes.get(sections[i].start as usize..sections[i].end as usize);
     let (before, tokens) = bytes.split_at_checked(sections[3].start as usize).ok_or_else(bad)?;
     let minutes = before.get(sections[2].end as usize..).and_then(decode_minutes).ok_or_else(bad)?;
-    let (groups, offsets) = decode_runs(part(0).ok_or_else(bad)?, sections[0].end).ok_or_else(bad)?;
+    let section = bytes.slice_ref(part(0).ok_or_else(bad)?);
     let templates = decode_templates(part(1).ok_or_else(bad)?).ok_or_else(bad)?;
     let words = part(2).and_then(|mut r| {
         let list = match varint::byte(&mut r)? {
@@ -429,16 +475,10 @@ pub(crate) fn decode(object: &str, bytes: &[u8]) -> Result<(Outline, RunTable)> 
     });
     let directory = bytes.get(sections[1].end as usize..sections[2].start as usize).ok_or_else(bad)?;
     let word_indexes = WordIndex::decode_all(directory, sections[3].end).ok_or_else(bad)?;
-    let fits = |(index, group): (&Option<WordIndex>, &GroupRuns)| {
-        index.as_ref().is_none_or(|it| it.rows <= group.rows)
-    };
-    if ![0, groups.len()].contains(&word_indexes.len()) || !word_indexes.iter().zip(&groups).all(fits) {
-        return Err(bad());
-    }
     let tokens = Tokens::new(tokens, &sections[3]).ok_or_else(bad)?;
     Ok((
         Outline { templates, words: words.ok_or_else(bad)?, word_indexes, tokens },
-        RunTable { groups, offsets, minutes },
+        RunTable { section, end: sections[0].end, minutes },
     ))
 }
 
@@ -447,9 +487,11 @@ pub(crate) fn walk_index(bytes: &[u8]) -> Option<()> {
     let copy = super::opening::Opening::decode(bytes, [1 << 20; 2]);
     drop(super::read::unpack_footer(copy.as_ref().map_or(bytes, |copy| &copy.footer)));
     super::words::walk_frame(bytes);
-    let (outline, runs) = decode("fuzz", copy.as_ref().map_or(bytes, |copy| &copy.index)).ok()?;
+    let (outline, runs) =
+        decode("fuzz", &copy.map_or_else(|| Bytes::copy_from_slice(bytes), |copy| copy.index)).ok()?;
     outline.words.get();
-    let mut counted = runs.minutes.iter().zip(&runs.groups).filter(|(counts, _)| !counts.is_empty());
+    let groups = runs.groups().filter(|groups| outline.fits(groups))?;
+    let mut counted = runs.minutes.iter().zip(&groups).filter(|(counts, _)| !counts.is_empty());
     counted.try_for_each(|(counts, group)| super::minutes::decode(counts, &group.runs).map(drop))
 }
 
@@ -462,33 +504,8 @@ fn decode_minutes(mut r: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(groups)
 }
 
-/// Also returns [`RunTable::offsets`]. `end` is the offset at which the section ends.
-fn decode_runs(mut r: &[u8], end: u64) -> Option<(Vec<GroupRuns>, Vec<Vec<u64>>)> {
-    let n = varint::count(&mut r, 3)?;
-    let (mut groups, mut all_offsets) = (Vec::with_capacity(n), Vec::with_capacity(n));
-    for _ in 0..n {
-        let rows = u32::try_from(varint::get(&mut r)?).ok()?;
-        let first = varint::get_zigzag(&mut r)?;
-        let count = varint::count(&mut r, 5)?;
-        let mut group = GroupRuns { rows, min_ns: first, max_ns: i64::MIN, runs: Vec::with_capacity(count) };
-        let (mut start, mut offsets) = (0u32, vec![end - r.len() as u64]);
-        for _ in 0..count {
-            let run = decode_run(&mut r, first, start)?;
-            group.runs.push(run);
-            group.max_ns = group.max_ns.max(run.max_ns);
-            start = start.checked_add(run.rows)?;
-            offsets.push(end - r.len() as u64);
-        }
-        if start != rows {
-            return None;
-        }
-        groups.push(group);
-        all_offsets.push(offsets);
-    }
-    r.is_empty().then_some((groups, all_offsets))
-}
-
 /// Decodes the run that begins at the row `start` of a row group, whose first time is `first_ns`.
+#[inline]
 pub(crate) fn decode_run(r: &mut &[u8], first_ns: i64, start: u32) -> Option<Run> {
     let stream = u32::try_from(varint::get(r)?).ok()?;
     let rows = u32::try_from(varint::get(r)?).ok()?;
@@ -540,9 +557,13 @@ mod tests {
             let mut entries: Vec<u64> = (0..count).map(|i| token(hash(i), (i % 250) as u32)).collect();
             entries.sort_unstable();
             let bytes = encoded(&entries);
-            let (outline, runs) = decode("x", &bytes).unwrap();
-            let second = &mut &bytes[runs.offsets[0][1] as usize..runs.offsets[0][2] as usize];
-            assert_eq!(decode_run(second, 5, 1), Some(runs.groups[0].runs[1]));
+            let (outline, runs) = decode("x", &bytes.clone().into()).unwrap();
+            let walked = runs.walk(|_, run, at| {
+                let own = &mut &bytes[at.start as usize..at.end as usize];
+                (decode_run(own, 5, run.start) == Some(run) && own.is_empty()).then_some(())
+            });
+            assert_eq!(walked.unwrap()[0].rows, 3);
+            assert_eq!(runs.groups().unwrap()[0].runs[1].stream, 2);
             let s = sections("x", &bytes).unwrap();
             let all = outline.tokens.all(&bytes[s[3].start as usize..s[3].end as usize]).unwrap();
             let cut = |e: &u64| e & (u64::MAX << (64 - outline.tokens.hash_bits()) | u64::from(u32::MAX));

@@ -108,6 +108,9 @@ impl OpenedLines {
             + outline.word_indexes.iter().flatten().map(WordIndex::memory).sum::<usize>()
             + outline.words.memory();
         let streams = StreamTable::open(objects, &sums, streams, runs, stats)?;
+        if !outline.fits(streams.groups()) {
+            return Err(objects.nonsense(names::INDEX, "the word indexes do not fit the row groups"));
+        }
         let texts = read_templates(objects.path(names::TEMPLATES).as_ref(), templates)?;
         let templates: Option<Vec<Template>> = texts.into_iter().map(Template::new).collect();
         let templates = templates

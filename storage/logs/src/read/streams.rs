@@ -62,24 +62,11 @@ struct Entry {
 struct Segment {
     group: usize,
     first_row: u32,
+    runs: u32,
     /// Where their counts start in those of the row group.
     counts_at: usize,
     /// Their bytes in the sidecar.
     bytes: Range<u64>,
-}
-
-struct StreamGroup {
-    streams: Vec<StreamRows>,
-    runs: Vec<LocatedRun>,
-}
-
-#[derive(Clone)]
-struct LocatedRun {
-    group: usize,
-    /// Its stream is a position in the stream group.
-    run: Run,
-    /// Its part of the row group's counts.
-    counts: Range<usize>,
 }
 
 fn stream_memory(streams: &[StreamRows]) -> usize {
@@ -93,6 +80,10 @@ fn group_memory(groups: &[GroupRuns], minutes: &[Vec<u8>]) -> usize {
 
 fn unreadable(objects: &Objects) -> StorageError {
     objects.nonsense(names::STREAMS, "cannot read the stream table")
+}
+
+fn bad_runs(objects: &Objects) -> StorageError {
+    objects.nonsense(names::INDEX, "malformed runs of streams")
 }
 
 impl Streams {
@@ -123,13 +114,22 @@ impl StreamTable {
                 rows.extend(read_streams(file.clone(), &footer, group).ok_or_else(|| unreadable(objects))?);
             }
             rows.shrink_to_fit();
-            return Ok(Self::Whole(Streams::new(None, rows, runs.groups, runs.minutes)));
+            let groups = runs.groups().ok_or_else(|| bad_runs(objects))?;
+            return Ok(Self::Whole(Streams::new(None, rows, groups, runs.minutes)));
         };
         // The first selector then finds its stream groups in the cache.
         let expected = sums.objects.get(names::STREAMS).map_or(&[][..], |sums| &sums.chunks);
         objects.verify_and_keep(names::STREAMS, expected, 0, &file, Keep::Everywhere, stats)?;
         let directory = Directory::new(footer, filters, runs);
-        directory.map(Self::Filtered).ok_or_else(|| objects.nonsense(names::INDEX, "a run has no stream"))
+        directory.map(Self::Filtered).ok_or_else(|| bad_runs(objects))
+    }
+
+    /// The row groups, maybe without their runs.
+    pub fn groups(&self) -> &[GroupRuns] {
+        match self {
+            Self::Whole(streams) => &streams.groups,
+            Self::Filtered(directory) => &directory.groups,
+        }
     }
 
     /// Approximate size in bytes.
@@ -156,7 +156,7 @@ impl StreamTable {
 }
 
 impl Directory {
-    /// Returns `None` if a run's stream is in no stream group.
+    /// Returns `None` if the runs are invalid, or a run's stream is in no stream group.
     fn new(footer: ArrowReaderMetadata, filters: Vec<Sbbf>, runs: RunTable) -> Option<Self> {
         let (mut entries, mut first) = (Vec::new(), 0_u32);
         for (metadata, values) in footer.metadata().row_groups().iter().zip(filters) {
@@ -164,23 +164,26 @@ impl Directory {
             entries.push(Entry { streams: first..end, values, segments: Vec::new() });
             first = end;
         }
-        let RunTable { mut groups, offsets, minutes } = runs;
-        for (number, (group, offsets)) in groups.iter_mut().zip(offsets).enumerate() {
-            let counts = minutes.get(number).map_or(&[][..], Vec::as_slice);
-            let (runs, mut next, mut counts_at) = (std::mem::take(&mut group.runs), 0, 0);
-            while let Some(run) = runs.get(next) {
-                let position = entries.partition_point(|entry| entry.streams.end <= run.stream);
-                let entry = entries.get_mut(position)?;
-                let count = runs[next..].iter().take_while(|run| entry.streams.contains(&run.stream)).count();
-                let bytes = offsets[next]..offsets[next + count];
-                entry.segments.push(Segment { group: number, first_row: run.start, counts_at, bytes });
-                for run in &runs[next..next + count] {
-                    counts_at = minutes::counts_of(counts, counts_at, run).end;
-                }
-                next += count;
+        // The row group and the entry of the previous run, and the end of its counts.
+        let (mut last, mut counts_at) = ((usize::MAX, 0), 0);
+        let groups = runs.walk(|group, run, bytes| {
+            if last.0 != group {
+                counts_at = 0;
             }
-        }
-        Some(Self { footer, entries, groups, minutes })
+            if last.0 != group || !entries[last.1].streams.contains(&run.stream) {
+                last = (group, entries.partition_point(|entry| entry.streams.end <= run.stream));
+                let segment =
+                    Segment { group, first_row: run.start, runs: 0, counts_at, bytes: bytes.clone() };
+                entries.get_mut(last.1)?.segments.push(segment);
+            }
+            let segment = entries[last.1].segments.last_mut()?;
+            segment.runs += 1;
+            segment.bytes.end = bytes.end;
+            counts_at =
+                minutes::counts_of(runs.minutes.get(group).map_or(&[], Vec::as_slice), counts_at, &run).end;
+            Some(())
+        })?;
+        Some(Self { footer, entries, groups, minutes: runs.minutes })
     }
 
     fn memory(&self) -> usize {
@@ -212,36 +215,49 @@ impl Directory {
         }
         let (mut wanted, mut table_ranges, mut index_ranges) = (Vec::new(), Vec::new(), Vec::new());
         for number in self.stream_groups_for(matchers) {
-            let cached = cache.parsed::<StreamGroup>(&CacheKey::Series(block, number as u32));
+            let cached = cache.parsed::<Vec<StreamRows>>(&CacheKey::Series(block, number as u32));
             if cached.is_none() {
                 for column in self.footer.metadata().row_group(number).columns() {
                     let (start, length) = column.byte_range();
                     table_ranges.push(start..start.saturating_add(length));
                 }
-                index_ranges
-                    .extend(self.entries[number].segments.iter().map(|segment| segment.bytes.clone()));
             }
+            index_ranges.extend(self.entries[number].segments.iter().map(|segment| segment.bytes.clone()));
             wanted.push((number, cached));
         }
         let (table, index) = futures::try_join!(
             objects.ranges(names::STREAMS, sums, &table_ranges, Keep::Everywhere, stats),
             objects.ranges(names::INDEX, sums, &index_ranges, Keep::Everywhere, stats),
         )?;
-        let (mut rows, mut runs) = (Vec::new(), vec![Vec::new(); self.groups.len()]);
+        let mut rows = Vec::with_capacity(wanted.iter().map(|(at, _)| self.entries[*at].streams.len()).sum());
+        let mut matching = Vec::new();
         for (number, cached) in wanted {
             let decoded = match cached {
                 Some(decoded) => decoded,
                 None => {
-                    let decoded =
-                        Arc::new(self.decode(number, &table, &index).ok_or_else(|| unreadable(objects))?);
-                    let bytes = stream_memory(&decoded.streams) + size_of_val(&decoded.runs[..]);
-                    cache.put_parsed(CacheKey::Series(block, number as u32), decoded.clone(), bytes);
+                    let decoded = read_streams(table.clone(), &self.footer, number);
+                    let decoded = Arc::new(decoded.ok_or_else(|| unreadable(objects))?);
+                    cache.put_parsed(
+                        CacheKey::Series(block, number as u32),
+                        decoded.clone(),
+                        stream_memory(&decoded),
+                    );
                     decoded
                 }
             };
-            decoded.add_matching(matchers, &mut rows, &mut runs);
+            let positions = Vec::from_iter(decoded.iter().map(|stream| {
+                matchers.iter().all(|m| m.matches(stream.labels.get(&m.name).unwrap_or(""))).then(|| {
+                    rows.push(stream.clone());
+                    rows.len() as u32 - 1
+                })
+            }));
+            if positions.iter().any(Option::is_some) {
+                matching.push((&self.entries[number], positions));
+            }
         }
-        let streams = self.assemble(selector, rows, runs);
+        rows.shrink_to_fit();
+        let (groups, minutes) = self.runs_of(&matching, &index).ok_or_else(|| bad_runs(objects))?;
+        let streams = Streams::new(Some(selector), rows, groups, minutes);
         cache.put_parsed(key, streams.clone(), streams.memory);
         Ok(streams)
     }
@@ -255,59 +271,40 @@ impl Directory {
         (0..self.entries.len()).filter(|&number| may_match(&self.entries[number])).collect()
     }
 
-    fn decode(&self, number: usize, table: &SparseObject, index: &SparseObject) -> Option<StreamGroup> {
-        let entry = &self.entries[number];
-        let streams = read_streams(table.clone(), &self.footer, number)?;
-        let mut runs = Vec::new();
-        for &Segment { group, first_row, counts_at, ref bytes } in &entry.segments {
-            let bytes = index.get(bytes.clone())?;
-            let (mut rest, mut row, mut counts) = (&bytes[..], first_row, counts_at..counts_at);
-            while !rest.is_empty() {
-                let run = decode_run(&mut rest, self.groups[group].min_ns, row)?;
-                row = row.checked_add(run.rows)?;
-                counts = minutes::counts_of(self.counts(group), counts.end, &run);
-                let stream = run.stream.checked_sub(entry.streams.start)?;
-                streams.get(stream as usize)?;
-                runs.push(LocatedRun { group, run: Run { stream, ..run }, counts: counts.clone() });
-            }
-        }
-        runs.shrink_to_fit();
-        Some(StreamGroup { streams, runs })
-    }
-
-    /// `runs` are those of `rows`, by row group.
-    fn assemble(
+    /// The row groups with the runs of some streams, and their counts. Each entry comes with the new numbers of its wanted streams.
+    fn runs_of(
         &self,
-        selector: u128,
-        mut rows: Vec<StreamRows>,
-        runs: Vec<Vec<LocatedRun>>,
-    ) -> Arc<Streams> {
-        let (mut groups, mut all_counts) = (Vec::new(), Vec::new());
-        for (number, (group, mut runs)) in self.groups.iter().zip(runs).enumerate() {
-            runs.sort_by_key(|own| own.run.start);
-            let counts = runs.iter().map(|own| own.counts.clone());
-            all_counts.push(minutes::with_only(self.counts(number), counts));
-            groups.push(GroupRuns { runs: runs.iter().map(|own| own.run).collect(), ..*group });
+        wanted: &[(&Entry, Vec<Option<u32>>)],
+        index: &SparseObject,
+    ) -> Option<(Vec<GroupRuns>, Vec<Vec<u8>>)> {
+        let mut segments = vec![Vec::new(); self.groups.len()];
+        for own in wanted {
+            own.0.segments.iter().for_each(|segment| segments[segment.group].push((segment, own)));
         }
-        rows.shrink_to_fit();
-        Streams::new(Some(selector), rows, groups, all_counts)
-    }
-}
-
-impl StreamGroup {
-    /// Appends the matching streams to `rows`, and their runs to those of their row groups.
-    fn add_matching(&self, matchers: &[Matcher], rows: &mut Vec<StreamRows>, runs: &mut [Vec<LocatedRun>]) {
-        let mut positions = vec![None; self.streams.len()];
-        for (stream, position) in self.streams.iter().zip(&mut positions) {
-            if matchers.iter().all(|m| m.matches(stream.labels.get(&m.name).unwrap_or(""))) {
-                *position = Some(rows.len() as u32);
-                rows.push(stream.clone());
+        let of_group = |(number, mut segments): (usize, Vec<(&Segment, &(&Entry, Vec<Option<u32>>))>)| {
+            segments.sort_by_key(|(segment, _)| segment.first_row);
+            let (group, all_counts) = (&self.groups[number], self.counts(number));
+            let mut runs =
+                Vec::with_capacity(segments.iter().map(|(segment, _)| segment.runs as usize).sum());
+            let mut counts = minutes::header(all_counts).to_vec();
+            for (segment, (entry, positions)) in segments {
+                let bytes = index.get(segment.bytes.clone())?;
+                let (mut rest, mut row, mut counts_at) = (&bytes[..], segment.first_row, segment.counts_at);
+                while !rest.is_empty() {
+                    let run = decode_run(&mut rest, group.min_ns, row)?;
+                    let own_counts = minutes::counts_of(all_counts, counts_at, &run);
+                    (row, counts_at) = (row.checked_add(run.rows)?, own_counts.end);
+                    if let Some(stream) =
+                        *positions.get(run.stream.checked_sub(entry.streams.start)? as usize)?
+                    {
+                        runs.push(Run { stream, ..run });
+                        counts.extend_from_slice(&all_counts[own_counts]);
+                    }
+                }
             }
-        }
-        for own in &self.runs {
-            if let Some(stream) = positions[own.run.stream as usize] {
-                runs[own.group].push(LocatedRun { run: Run { stream, ..own.run }, ..own.clone() });
-            }
-        }
+            runs.shrink_to_fit();
+            Some((GroupRuns { runs, ..*group }, counts))
+        };
+        segments.into_iter().enumerate().map(of_group).collect()
     }
 }
