@@ -54,9 +54,7 @@ impl DamagedBlock {
             match of_rollup {
                 Some(prefix) => rest.objects.retain(|name, _| !name.starts_with(prefix)),
                 None if is_index_optional && object == names::INDEX => _ = rest.objects.remove(object),
-                None if [names::OPENING, names::OUTLINE].contains(&object.as_str())
-                    || PlaceRange::parse(object).is_some() =>
-                {
+                None if names::COPIES.contains(&object.as_str()) || PlaceRange::parse(object).is_some() => {
                     rest.objects.remove(object);
                 }
                 None => return None,

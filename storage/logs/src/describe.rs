@@ -30,7 +30,7 @@ use super::{
 };
 
 /// With more streams, a table is written in small row groups, of which a selector reads few.
-const WHOLE_STREAMS_MAX: usize = 8 << 10;
+pub(crate) const WHOLE_STREAMS_MAX: usize = 8 << 10;
 const GROUP_STREAMS: usize = 1 << 10;
 /// The filter of a row group is sized for this many label values, and shrinks if it has fewer.
 const GROUP_VALUES: u64 = 16 << 10;

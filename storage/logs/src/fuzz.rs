@@ -3,7 +3,7 @@
 
 use crate::{sidecar::walk_index, split::check_lines};
 
-/// A block's `index`, `outline` or `opening`.
+/// A block's `index`, `summary`, `outline` or `opening`.
 pub fn sidecar(bytes: &[u8]) -> bool {
     walk_index(bytes).is_some()
 }

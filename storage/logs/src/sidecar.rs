@@ -484,7 +484,8 @@ pub(crate) fn decode(object: &str, bytes: &Bytes) -> Result<(Outline, RunTable)>
 
 /// Decodes a sidecar or its copy, with the counts by minute. Used by tests and as a fuzz target.
 pub(crate) fn walk_index(bytes: &[u8]) -> Option<()> {
-    let copy = super::opening::Opening::decode(bytes, [1 << 20; 2]);
+    let copy = super::opening::Opening::decode(bytes, &[1 << 20; 2]);
+    drop((super::opening::Opening::decode(bytes, &[1 << 20; 3]), super::opening::Tables::decode(bytes)));
     drop(super::read::unpack_footer(copy.as_ref().map_or(bytes, |copy| &copy.footer)));
     super::words::walk_frame(bytes);
     let (outline, runs) =

@@ -451,14 +451,14 @@ impl Writer {
             sidecar::encode(options.format, runs, &self.templates, &words, &self.minutes, &tokens, &indexes);
         drop(indexes);
         let (opened, index) = (opened.next_multiple_of(CHUNK_BYTES).min(index.len()), Bytes::from(index));
-        let copy = Opening::outline(index.slice(..opened), &lines);
+        let copy = Opening::object(options.format, &index[..opened], &lines, &templates, &self.streams);
         let mut objects = vec![
             (names::TEMPLATES, write_templates(&templates, &self.templates, &properties)?),
             (names::STREAMS, write_streams(&self.streams, &properties)?),
             (names::LINES_SQL, Bytes::from(lines_sql(&fields))),
             (names::INDEX, index),
         ];
-        objects.extend(copy.map(|copy| (names::OUTLINE, copy)));
+        objects.extend(copy);
         let places = self
             .streams
             .iter()

@@ -170,9 +170,7 @@ impl Objects {
     }
 
     pub(super) fn key(&self, name: &str, chunk: u32) -> ChunkKey {
-        let object =
-            names::ALL.iter().chain([&names::OPENING, &names::OUTLINE]).position(|n| *n == name).unwrap_or(0)
-                as u8;
+        let object = names::ALL.iter().chain(&names::COPIES).position(|n| *n == name).unwrap_or(0) as u8;
         ChunkKey { block: self.meta.id, object, chunk }
     }
 

@@ -22,7 +22,9 @@ const SEARCHES_MAX: usize = 32;
 
 fn rows_of(spans: &[Range<u32>]) -> RoaringBitmap {
     let mut rows = RoaringBitmap::new();
-    spans.iter().for_each(|span| _ = rows.insert_range(span.clone()));
+    for adjacent in spans.chunk_by(|span, next| span.end == next.start) {
+        rows.insert_range(adjacent[0].start..adjacent[adjacent.len() - 1].end);
+    }
     rows
 }
 
@@ -52,6 +54,12 @@ impl LogCandidates {
     /// Whether a row may match, as far as the word index tells.
     pub fn may_have_row(&self, group: usize, row: u32) -> bool {
         self.covered(group).is_none_or(|rows| rows.possible.contains(row) || !rows.all.contains(row))
+    }
+
+    /// The rows of a row group that may match, if only the word index finds any, and at most `most`.
+    pub fn few_rows(&self, group: usize, most: usize) -> Option<Vec<u32>> {
+        let rows = self.covered(group).filter(|_| self.pages.of_group(group) == 0)?;
+        (rows.possible.len() <= most as u64).then(|| rows.possible.iter().collect())
     }
 
     /// Whether a line satisfies the search and the filters.

@@ -16,10 +16,10 @@ use super::{
 };
 use crate::{
     columns::Kind,
-    describe::read_templates,
+    describe::{WHOLE_STREAMS_MAX, read_templates},
     format::{FORMAT_KEY, LogFormat},
     metadata::{FILLED_KEY, MetadataColumns},
-    opening::Opening,
+    opening::{Opening, Tables},
     render::Template,
     search::TemplateIndex,
     sidecar::{self, HEADER_BYTES, Outline, RunTable},
@@ -65,13 +65,20 @@ impl OpenedLines {
         let _held = Opening::name(objects)
             .is_none()
             .then(|| (objects.start_footer(names::LINES, stats), objects.start(names::INDEX, &guess, stats)));
-        let (sums, streams, templates, copy) = futures::try_join!(
+        let has_summary = objects.has(names::SUMMARY);
+        let file = async |name, is_copied: bool| match is_copied {
+            true => Ok(None),
+            false => objects.whole(name, stats).await.map(Some),
+        };
+        let (sums, stream_file, template_file, mut copy) = futures::try_join!(
             objects.checksums(stats),
-            objects.whole(names::STREAMS, stats),
-            objects.whole(names::TEMPLATES, stats),
+            file(names::STREAMS, has_summary && objects.meta().series <= WHOLE_STREAMS_MAX as u64),
+            file(names::TEMPLATES, has_summary),
             Opening::read(objects, stats),
         )?;
-        let (table, (outline, runs)) = match copy {
+        let Tables { templates: mut texts, streams: labels } =
+            copy.as_mut().and_then(|copy| copy.tables.take()).unwrap_or_default();
+        let (table, (outline, runs)) = match Opening::name(objects).zip(copy) {
             Some((name, copy)) => from_copy(objects, &sums, name, copy, stats)?,
             None => futures::try_join!(
                 footer(objects, &sums, names::LINES, stats).map_ok(with_layout),
@@ -107,11 +114,20 @@ impl OpenedLines {
             + outline.templates.iter().map(|t| size_of_val(t) + t.pages.len() * 4).sum::<usize>()
             + outline.word_indexes.iter().flatten().map(WordIndex::memory).sum::<usize>()
             + outline.words.memory();
-        let streams = StreamTable::open(objects, &sums, streams, runs, stats)?;
+        let streams = match stream_file {
+            Some(file) => StreamTable::open(objects, &sums, file, runs, stats)?,
+            // The manifest does not count the streams without rows.
+            None if labels.is_empty() => {
+                StreamTable::open(objects, &sums, objects.whole(names::STREAMS, stats).await?, runs, stats)?
+            }
+            None => StreamTable::of_labels(objects, labels, runs)?,
+        };
         if !outline.fits(streams.groups()) {
             return Err(objects.nonsense(names::INDEX, "the word indexes do not fit the row groups"));
         }
-        let texts = read_templates(objects.path(names::TEMPLATES).as_ref(), templates)?;
+        if let Some(file) = template_file {
+            texts = read_templates(objects.path(names::TEMPLATES).as_ref(), file)?;
+        }
         let templates: Option<Vec<Template>> = texts.into_iter().map(Template::new).collect();
         let templates = templates
             .ok_or_else(|| objects.nonsense(names::TEMPLATES, "template is not a valid format string"))?;
@@ -196,8 +212,8 @@ fn from_copy(
     let expected = sums.objects.get(names::INDEX).map_or(&[][..], |sums| &sums.chunks);
     objects.verify_and_keep(names::INDEX, expected, 0, &copy.index, Keep::Everywhere, stats)?;
     let footer = match name {
-        names::OUTLINE => unpack_footer(&copy.footer).map(|(footer, layout)| (Arc::new(footer), layout)),
-        _ => footer_in(copy.footer, objects.size(names::LINES)?).and_then(with_layout),
+        names::OPENING => footer_in(copy.footer, objects.size(names::LINES)?).and_then(with_layout),
+        _ => unpack_footer(&copy.footer).map(|(footer, layout)| (Arc::new(footer), layout)),
     };
     let footer = footer.ok_or_else(|| objects.nonsense(name, "has no valid footer"))?;
     Ok((Some(footer), sidecar::decode(objects.path(name).as_ref(), &copy.index)?))

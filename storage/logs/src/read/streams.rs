@@ -8,7 +8,7 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use parquet::{arrow::arrow_reader::ArrowReaderMetadata, bloom_filter::Sbbf};
-use sextant_model::Matcher;
+use sextant_model::{Labels, Matcher};
 use sextant_storage::{
     CacheKey, Checksums, Keep, Objects, ReadStats, Result, SparseObject, StorageError, matchers_number, names,
 };
@@ -124,6 +124,16 @@ impl StreamTable {
         directory.map(Self::Filtered).ok_or_else(|| bad_runs(objects))
     }
 
+    /// The table of streams with these labels.
+    pub fn of_labels(objects: &Objects, labels: Vec<Labels>, runs: RunTable) -> Result<Self> {
+        let mut rows = Vec::from_iter(labels.into_iter().map(StreamRows::new));
+        let groups = runs.groups().ok_or_else(|| bad_runs(objects))?;
+        for run in groups.iter().flat_map(|group| &group.runs) {
+            rows.get_mut(run.stream as usize).ok_or_else(|| bad_runs(objects))?.add(run);
+        }
+        Ok(Self::Whole(Streams::new(None, rows, groups, runs.minutes)))
+    }
+
     /// The row groups, maybe without their runs.
     pub fn groups(&self) -> &[GroupRuns] {
         match self {
@@ -231,26 +241,25 @@ impl Directory {
         )?;
         let mut rows = Vec::with_capacity(wanted.iter().map(|(at, _)| self.entries[*at].streams.len()).sum());
         let mut matching = Vec::new();
+        let is_broad = wanted.len() == self.entries.len();
         for (number, cached) in wanted {
-            let decoded = match cached {
-                Some(decoded) => decoded,
-                None => {
-                    let decoded = read_streams(table.clone(), &self.footer, number);
-                    let decoded = Arc::new(decoded.ok_or_else(|| unreadable(objects))?);
-                    cache.put_parsed(
-                        CacheKey::Series(block, number as u32),
-                        decoded.clone(),
-                        stream_memory(&decoded),
-                    );
-                    decoded
-                }
-            };
+            let is_new = cached.is_none();
+            let decoded = cached.or_else(|| read_streams(table.clone(), &self.footer, number).map(Arc::new));
+            let decoded = decoded.ok_or_else(|| unreadable(objects))?;
             let positions = Vec::from_iter(decoded.iter().map(|stream| {
                 matchers.iter().all(|m| m.matches(stream.labels.get(&m.name).unwrap_or(""))).then(|| {
                     rows.push(stream.clone());
                     rows.len() as u32 - 1
                 })
             }));
+            // A selector of all streams would have them in the cache twice, and so evict those of other blocks.
+            if is_new && !(is_broad && positions.iter().all(Option::is_some)) {
+                cache.put_parsed(
+                    CacheKey::Series(block, number as u32),
+                    decoded.clone(),
+                    stream_memory(&decoded),
+                );
+            }
             if positions.iter().any(Option::is_some) {
                 matching.push((&self.entries[number], positions));
             }
