@@ -54,6 +54,8 @@ pub(crate) struct Alike<O> {
     block: Option<BlockId>,
     /// Keyed by the address of the labels, which stays valid while the entry holds them.
     streams: HashMap<usize, (Labels, StreamKind), RandomState>,
+    /// The entry of `streams` that was used last.
+    last: Option<(usize, StreamKind)>,
     /// Stream kinds, keyed by the labels that the pipeline reads.
     kinds: HashMap<Vec<u8>, u32, RandomState>,
     pub kind: u32,
@@ -87,6 +89,7 @@ impl<O: Copy + Default> Default for Alike<O> {
         Self {
             block: None,
             streams: HashMap::default(),
+            last: None,
             kinds: HashMap::default(),
             kind: 0,
             by_template: Vec::new(),
@@ -130,6 +133,7 @@ impl<O: Copy + Default> Alike<O> {
             self.by_text.clear();
             self.drops_others.clear();
             self.streams.clear();
+            self.last = None;
         }
         self.by_codes.clear();
         if std::mem::take(&mut self.has_recent) {
@@ -138,8 +142,20 @@ impl<O: Copy + Default> Alike<O> {
     }
 
     /// Returns the properties of a stream, computing them on first use.
+    #[inline]
     pub fn stream(&mut self, labels: &Labels, pipeline: &Pipeline) -> StreamKind {
         let at = labels.as_bytes().as_ptr() as usize;
+        match self.last {
+            Some((last, kind)) if last == at => kind,
+            _ => {
+                let kind = self.find_stream(at, labels, pipeline);
+                self.last = Some((at, kind));
+                kind
+            }
+        }
+    }
+
+    fn find_stream(&mut self, at: usize, labels: &Labels, pipeline: &Pipeline) -> StreamKind {
         if let Some((_, known)) = self.streams.get(&at) {
             return *known;
         }
@@ -169,6 +185,7 @@ impl<O: Copy + Default> Alike<O> {
     pub fn set_series(&mut self, labels: &Labels, series: Option<SeriesSlot>) {
         if let Some((_, kind)) = self.streams.get_mut(&(labels.as_bytes().as_ptr() as usize)) {
             kind.series = Some(series);
+            self.last = None;
         }
     }
 

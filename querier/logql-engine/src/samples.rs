@@ -17,7 +17,7 @@ use sextant_model::Labels;
 use sextant_storage::{ReadOrder, ReadPlan};
 use sextant_storage_logs::{LogBlockReader, LogCandidates, LogNeeds, LogRows, LogValues, PartialLines, Run};
 
-use self::needs::{Compiled, only_filters_lines};
+use self::needs::{Compiled, only_compares_text};
 use crate::{
     LogError, LogView,
     alike::{Alike, Outcome, wanted_values},
@@ -60,8 +60,7 @@ impl LogView {
             fields: required_fields(&leaf.log.stages),
             text: leaf.needs_text || pipeline.needs_text(),
             filters,
-            // Other stages may fail, and their error names all labels.
-            labels: pipeline.stream_labels().filter(|_| only_filters_lines(leaf)),
+            labels: pipeline.stream_labels().filter(|_| only_compares_text(leaf)),
             ..Scan::new(leaf.log.matchers.clone(), (leaf.from_ns.saturating_add(1), leaf.to_ns))
         };
         Ok(SampleScan {

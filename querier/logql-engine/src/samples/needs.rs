@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use sextant_logql::Stage;
+use sextant_logql::{LabelFilter, Stage};
 use sextant_logql_eval::{Accumulator, Leaf};
 use sextant_logql_pipeline::Pipeline;
 use sextant_storage::ReadRanges;
@@ -22,8 +22,15 @@ pub(super) struct Compiled {
     pub rest: Option<Pipeline>,
 }
 
-pub(super) fn only_filters_lines(leaf: &Leaf) -> bool {
+fn only_filters_lines(leaf: &Leaf) -> bool {
     leaf.unwrap.is_none() && leaf.log.stages.iter().all(|stage| matches!(stage, Stage::LineFilter(_)))
+}
+
+/// Whether no stage can fail or change a label. An error would name all labels of its stream.
+pub(super) fn only_compares_text(leaf: &Leaf) -> bool {
+    let compares =
+        |stage: &Stage| matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(LabelFilter::Matches(_)));
+    leaf.unwrap.is_none() && leaf.log.stages.iter().all(compares)
 }
 
 impl Compiled {
@@ -88,6 +95,10 @@ impl Compiled {
 
     /// Adds the bytes for a row group. `sums` gives the intervals.
     pub fn ranges(&self, stored: &Stored, sums: &Accumulator, out: &mut ReadRanges) {
+        // The word index decides what is read.
+        if stored.candidates().is_some() && stored.block.has_word_index(stored.group) {
+            return;
+        }
         let (mut runs, mut needs_values) = (stored.runs.clone(), stored.of.scan.text);
         runs.retain(|run| {
             let labels = stored.labels(run);

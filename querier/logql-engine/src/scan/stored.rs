@@ -2,6 +2,7 @@
 //! then by running the pipeline on selected values. Only the remaining lines are reconstructed.
 
 mod matches;
+mod sparse;
 mod turns;
 
 use std::{
@@ -100,8 +101,10 @@ impl OpenBlock {
     ) -> Result<Self, LogError> {
         let (scan, stats, retention) = (&of.scan, &of.view.stats.read, &of.of_tenant.retention);
         let matchers = if block.is_selected() { &[] } else { &scan.matchers[..] };
-        let mut matching: Vec<bool> =
-            block.streams().iter().map(|s| of.of_tenant.selects(matchers, &s.labels)).collect();
+        let mut matching: Vec<bool> = match matchers.is_empty() && of.of_tenant.tenant.scope().is_none() {
+            true => vec![true; block.streams().len()],
+            false => block.streams().iter().map(|s| of.of_tenant.selects(matchers, &s.labels)).collect(),
+        };
         if !matching.contains(&true) {
             matching.clear();
         } else if retention.affects(scan.range.0.max(block.meta().min_t.saturating_mul(1_000_000))) {
@@ -167,8 +170,8 @@ impl OpenBlock {
         }
         let wanted = |r: &&Run| self.matching[r.stream as usize] && r.min_ns <= end && r.max_ns >= start;
         let is_left = |r: &&Run| self.reader.deleted(r) != Deleted::All;
-        let runs: Vec<Run> =
-            self.reader.groups()[group].runs.iter().filter(wanted).filter(is_left).copied().collect();
+        let all = sparse::with_text(&self.reader.groups()[group].runs, group, self.by_text.as_ref());
+        let runs: Vec<Run> = all.iter().filter(wanted).filter(is_left).copied().collect();
         if self.by_text.iter().all(|c| c.has_any(group, &runs)) { runs } else { Vec::new() }
     }
 }
@@ -231,6 +234,7 @@ impl Stored {
 
     fn caches_lines(&self) -> bool {
         self.runs.len() <= KEPT_STREAMS_MAX
+            && !(self.found.by_text.is_some() && sparse::are_many(&self.block.groups()[self.group].runs))
             && self.runs.iter().map(|run| run.rows).sum::<u32>() <= RunLines::ROWS_MAX
             && self.found.by_fields.is_empty()
     }
@@ -276,7 +280,8 @@ impl Stored {
 
     pub(super) async fn visit(&self, visitor: &mut impl Visitor) -> Result<(), LogError> {
         // Determine the wanted runs first, then fetch them in one read.
-        let (mut wanted, needs) = self.wanted(visitor)?;
+        let runs = self.runs_with_fields().await?;
+        let (mut wanted, needs) = self.wanted(&runs, visitor)?;
         if needs.text && self.caches_lines() {
             let mut left = Vec::new();
             for (run, labels) in wanted {
@@ -291,7 +296,8 @@ impl Stored {
     }
 
     pub(super) async fn visit_partial(&self, visitor: &mut impl PartialVisitor) -> Result<(), LogError> {
-        let (wanted, needs) = self.wanted(visitor)?;
+        let runs = self.runs_with_fields().await?;
+        let (wanted, needs) = self.wanted(&runs, visitor)?;
         let (candidates, range, stats) = (self.candidates(), self.of.scan.range, &self.of.view.stats);
         if visitor.takes_lengths() && !needs.metadata {
             let spans = Spans::whole(&wanted).0;
@@ -338,13 +344,17 @@ impl Stored {
     }
 
     /// Returns the runs that a visitor wants rows of, with their streams' labels, and the columns it needs.
-    fn wanted(&self, visitor: &mut impl Visitor) -> Result<(Vec<(&Run, Labels)>, LogNeeds), LogError> {
+    fn wanted<'a>(
+        &self,
+        runs: &'a [Run],
+        visitor: &mut impl Visitor,
+    ) -> Result<(Vec<(&'a Run, Labels)>, LogNeeds), LogError> {
         let (mut wanted, mut needs) = (Vec::new(), LogNeeds::default());
-        if self.candidates().is_some_and(|c| !c.has_any(self.group, &self.runs)) {
+        if self.candidates().is_some_and(|c| !c.has_any(self.group, runs)) {
             return Ok((wanted, needs));
         }
         let (first, last) = visitor.range();
-        for run in self.runs.iter().filter(|run| run.min_ns <= last && first <= run.max_ns) {
+        for run in runs.iter().filter(|run| run.min_ns <= last && first <= run.max_ns) {
             let labels = self.labels(run);
             let whole = self.is_whole(run);
             match visitor.wants(&labels, run, whole)? {

@@ -5,6 +5,9 @@ use sextant_storage_logs::{Deleted, Run};
 use super::{Runs, Stored};
 use crate::{LogError, scan::PartialVisitor};
 
+/// The rows of a shorter run are looked up, since counting a range passes over the bitmap from its start.
+const LOOKED_UP_ROWS_MAX: u32 = 32;
+
 impl Stored {
     /// Passes the numbers of matching lines to a visitor, if that is sufficient. Returns whether it was.
     pub(super) async fn count_matches(
@@ -21,14 +24,17 @@ impl Stored {
         let (range, stats) = (self.of.scan.range, &self.of.view.stats.read);
         let spans = self.narrowed(wanted, range).await?;
         let found = self.block.matching_rows(self.group, &spans.0, candidates, stats).await?;
-        let is_divided =
-            |run: &Run| visitor.needs_times(run, range) && found.range(run.span()).next().is_some();
-        let divided = Vec::from_iter(wanted.iter().filter(|(run, _)| is_divided(run)).cloned());
+        let count = |run: &Run| match run.rows < LOOKED_UP_ROWS_MAX {
+            true => run.span().filter(|row| found.contains(*row)).count() as u64,
+            false => found.range_cardinality(run.span()),
+        };
+        let counted = wanted.iter().map(|own| (own, count(own.0)));
+        let counted = Vec::from_iter(counted.filter(|(_, rows)| *rows > 0));
+        let divided = counted.iter().filter(|((run, _), _)| visitor.needs_times(run, range));
+        let divided = Vec::from_iter(divided.map(|(own, _)| (*own).clone()));
         let times = self.times(&divided).await?;
-        for (run, labels) in wanted {
-            let rows = found.range_cardinality(run.span());
+        for ((run, labels), rows) in counted {
             let counts = match &times {
-                _ if rows == 0 => continue,
                 Some(times) if visitor.needs_times(run, range) => {
                     let times = found.range(run.span()).map(|row| times.timestamp(row as usize));
                     let times = times.filter(|t| self.of.covers(*t));
