@@ -3,7 +3,7 @@
 //! `origins` groups a request's rows by cluster and replica, and `targets` by `job` and `instance`. `plan` decides about each group by its
 //! `lease`, and `tracker` makes that decision hold for all distributors. A standby's requests are `kept` for a while, so that a `replay` can fill the
 //! `gaps` that a failover leaves in the `stored` series.
-//! `labels` says which series ask for this, and `sites` which of them are not one pair's. The replica label is removed with the other label rules, in `canonical`.
+//! `labels` says which series ask for this, and `sites` which are of another pair. The replica label is removed with the other label rules, in `canonical`.
 
 mod election;
 mod gaps;
@@ -33,12 +33,12 @@ use sextant_proto::{WriteError, WriteRequest};
 
 pub use self::{election::HA_PREFIX, status::serve_ha_status};
 use self::{
-    election::{Record, Rejection, age_ms},
+    election::{Rejection, age_ms},
     gaps::{Fate, LAG_MS_MAX, Standing},
     kept::{Spare, SpareId},
     labels::deduplicates,
     lease::Doubt,
-    origins::{Origin, OriginCache, Origins},
+    origins::{Origin, OriginCache, Origins, as_stored},
     plan::{Plan, Request},
     progress::INTERVAL_MS_MAX,
     replay::Replay,
@@ -64,8 +64,8 @@ const WARN_EVERY_MS: i64 = 60_000;
 /// A series is read this many of its target's intervals around a sample, since it may have a longer interval itself.
 /// The read also reaches the holder's next sample from any that is too close to it to count as a backlog.
 const INTERVALS_READ: i64 = 30;
-/// A request is grouped again whenever its cluster learns a site label.
-const GROUPINGS_MAX: usize = 4;
+/// How often one request's targets are divided by site.
+const SPLITS_MAX: usize = 4;
 
 /// The state of a tenant that deduplicates.
 #[derive(Debug)]
@@ -201,10 +201,10 @@ impl Sender<'_> {
         write_id: u128,
     ) -> Result<u128, WriteError> {
         let (d, limits) = (self.distributor, &*self.limits.clone());
-        let mut attempts = 0..GROUPINGS_MAX;
+        let mut attempts = 0..SPLITS_MAX;
         let (grouped, plan) = loop {
             if attempts.next().is_none() {
-                let reason = "the labels that tell the sites of an HA cluster apart are changing; retry";
+                let reason = "the labels that tell the sites of an HA target apart are changing; retry";
                 return Err(WriteError::new(ErrorClass::Unavailable, reason));
             }
             let grouped = self.group(ha, workspace, decoded);
@@ -254,19 +254,49 @@ impl Sender<'_> {
 
     fn group(&self, ha: &HaState, workspace: &Workspace, decoded: Option<&WriteRequest>) -> Grouped {
         let (d, limits) = (self.distributor, &*self.limits);
-        let complete = |origin: &mut Origin| {
-            if let Some(scope) = self.tenant.scope() {
-                origin.confine(scope, limits);
+        let Origins { mut origins, mut keys, examples } =
+            ha.origins.group(workspace, decoded, limits, self.relabeler(), d.memory());
+        if let Some(scope) = self.tenant.scope() {
+            origins.iter_mut().for_each(|origin| origin.confine(scope, limits));
+        }
+        let (now_ms, mut splits) = (d.now_ms(), 0..SPLITS_MAX);
+        loop {
+            let (mut targets, of_row) = targets::group(&workspace.rows, &keys, now_ms);
+            self.add_site_labels(&origins, &mut targets, now_ms);
+            let (may_split, mut is_split) = (splits.next().is_some(), false);
+            for (row, (at, key)) in (0..).zip(of_row.iter().zip(&mut keys)).filter(|_| may_split) {
+                let learned = at.and_then(|at| targets[at as usize].site_labels.as_ref());
+                if let Some((learned, (_, key))) = learned.filter(|all| !all.is_empty()).zip(key.as_mut()) {
+                    let pairs = workspace.pairs(row, decoded).unwrap_or_default();
+                    let split = as_stored(pairs, limits, self.relabeler(), |pairs| key.split(pairs, learned));
+                    is_split |= std::mem::replace(key, split) != split;
+                }
             }
-            origin.site_labels = (!origin.is_stated_pair && !limits.is_before_format_5).then(|| {
-                let record = Record::find(&d.tracker.store.view(), self.tenant, &origin.cluster, d.now_ms());
-                record.map(|record| record.site_labels).unwrap_or_default()
+            if !is_split {
+                let mut grouped = Grouped { origins, targets, of_row };
+                for (row, example) in examples {
+                    if let Some(at) = grouped.target_of(row) {
+                        grouped.targets[at].example = Some(example);
+                    }
+                }
+                return grouped;
+            }
+        }
+    }
+
+    /// The replicas of a stated pair may differ in any label, so its targets get none.
+    fn add_site_labels(&self, origins: &[Origin], targets: &mut [Target], now_ms: i64) {
+        let prefixes = Vec::from_iter(origins.iter().map(|origin| {
+            let learns = !origin.is_stated_pair && !self.limits.is_before_format_5;
+            learns.then(|| lease::prefix(self.tenant, &origin.cluster))
+        }));
+        let table = self.distributor.tracker.store.view();
+        for target in targets {
+            target.site_labels = prefixes[target.origin].as_ref().map(|prefix| {
+                let stored = table.get(&lease::key(prefix, target.hash));
+                stored.map(|value| lease::site_labels(value, now_ms)).unwrap_or_default()
             });
-        };
-        let Origins { origins, of_row, examples } =
-            ha.origins.group(workspace, decoded, limits, self.relabeler(), d.memory(), complete);
-        let (targets, of_row) = targets::group(&workspace.rows, &of_row, examples, d.now_ms());
-        Grouped { origins, targets, of_row }
+        }
     }
 
     /// Removes the items that are not to be stored now, and notes the targets that have spare ones.

@@ -4,7 +4,6 @@
 
 use bytes::Bytes;
 use prost::Message;
-use sextant_kv::Table;
 use sextant_limits::TenantLimits;
 use sextant_model::TenantId;
 
@@ -35,19 +34,12 @@ pub(super) struct Record {
     pub leased_from_ms: Option<i64>,
     #[prost(bool, tag = "11")]
     pub has_failed_over: bool,
-    /// The labels that tell its sites apart, as `sites` has learned them.
-    #[prost(fixed32, repeated, tag = "12")]
-    pub site_labels: Vec<u32>,
 }
 
 impl Record {
     /// `None` if the cluster is forgotten.
     pub(super) fn read(value: &Bytes, now_ms: i64) -> Option<Self> {
         Self::decode(&value[..]).ok().filter(|record| now_ms < record.forget_ms)
-    }
-
-    pub(super) fn find(table: &Table, tenant: &TenantId, cluster: &str, now_ms: i64) -> Option<Self> {
-        Self::read(table.get(&format!("{}{cluster}", prefix(tenant)))?, now_ms)
     }
 
     pub(super) fn passed_to(&self, replica: &str, now_ms: i64) -> Self {

@@ -3,7 +3,7 @@
 use sextant_model::{METRIC_NAME, place::ORIGIN_LABEL};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-type Pair<'a> = (&'a [u8], &'a [u8]);
+pub(super) type Pair<'a> = (&'a [u8], &'a [u8]);
 
 /// A pair may have several of these, since the Prometheus operator adds its own. They must not make a standby's series look new.
 const REPLICA_LABELS: [&[u8]; 3] = [b"__replica__", b"prometheus_replica", b"replica"];
@@ -25,8 +25,8 @@ pub(super) fn ignore_replica(pairs: &mut Vec<Pair<'_>>, replica_label: &str) {
 }
 
 impl SeriesKey {
-    /// The `site_labels` are part of the target, and so are the `learned` ones where they differ.
-    pub fn of(pairs: &[Pair<'_>], site_labels: &[&[u8]], learned: &[u32]) -> Self {
+    /// The `site_labels` are part of the target.
+    pub fn of(pairs: &[Pair<'_>], site_labels: &[&[u8]]) -> Self {
         let value =
             |name: &str| pairs.iter().find(|(n, _)| *n == name.as_bytes()).map_or(&[][..], |pair| pair.1);
         let target = match (value("job"), value("instance")) {
@@ -37,7 +37,15 @@ impl SeriesKey {
         let target = xxh3_64_with_seed(value(ORIGIN_LABEL), target);
         let sites = pairs.iter().filter(|pair| !pair.1.is_empty() && site_labels.contains(&pair.0));
         let target = sites.fold(target, |sum, (name, value)| hash(name, value).wrapping_add(sum));
-        let target = learned.iter().fold(target, |sum, &first| {
+        let target = (target << 1) | u64::from(!value("instance").is_empty());
+        let sum = pairs.iter().fold(0, |sum, (name, value)| hash(name, value).wrapping_add(sum));
+        let rank = if value(METRIC_NAME) == b"up" { 0 } else { NOT_UP };
+        Self((target << SERIES_BITS) | u64::from(rank | (sum as u32 % NOT_UP)))
+    }
+
+    /// The key of its series in the target of its site. It stays the same if the series has all the `learned` labels.
+    pub fn split(self, pairs: &[Pair<'_>], learned: &[u32]) -> Self {
+        let site = learned.iter().fold(0, |sum, &first| {
             match pairs.iter().find(|(name, value)| has_same_name(first, label_hash(name, value))) {
                 Some((name, value)) if label_hash(name, value) != first => {
                     hash(name, value).wrapping_add(sum)
@@ -46,10 +54,7 @@ impl SeriesKey {
                 _ => sum,
             }
         });
-        let target = (target << 1) | u64::from(!value("instance").is_empty());
-        let sum = pairs.iter().fold(0, |sum, (name, value)| hash(name, value).wrapping_add(sum));
-        let rank = if value(METRIC_NAME) == b"up" { 0 } else { NOT_UP };
-        Self((target << SERIES_BITS) | u64::from(rank | (sum as u32 % NOT_UP)))
+        Self(self.0.wrapping_add(site << (SERIES_BITS + 1)))
     }
 
     pub fn target(self) -> u64 {

@@ -15,7 +15,7 @@ const SHARD: &[u8] = b"prometheus_shard";
 /// The name of the pairs that have no label for it. An empty one would be the key with which new elections conflict.
 const UNNAMED: &[u8] = b"(none)";
 
-/// Usual external labels. Unlike those that `sites` learns, they also count if a target has its own, or a proxy mixes the requests of sites.
+/// Usual external labels. Unlike those that a lease learns, they also count if a target has its own, or a proxy mixes the requests of sites.
 const SITE_LABELS: [&[u8]; 11] = [
     OPERATOR_SERVER,
     SHARD,

@@ -36,7 +36,28 @@ pub(super) struct Lease {
     #[prost(int64, optional, tag = "18")]
     resumed_ms: Option<i64>,
     #[prost(message, optional, tag = "19")]
-    pub example: Option<Example>,
+    example: Option<Example>,
+    /// The labels that [`Example::teach`] has added. They are written only from format 5 on.
+    #[prost(fixed32, repeated, tag = "20")]
+    pub site_labels: Vec<u32>,
+}
+
+/// The part of a [`Lease`] that is needed to group a request.
+#[derive(Message)]
+struct Sites {
+    #[prost(int64, tag = "4")]
+    forget_ms: i64,
+    #[prost(fixed32, repeated, tag = "20")]
+    labels: Vec<u32>,
+}
+
+/// The [`Lease::site_labels`] of a stored value.
+pub(super) fn site_labels(value: &[u8], now_ms: i64) -> Vec<u32> {
+    Sites::decode(value)
+        .ok()
+        .filter(|sites| now_ms < sites.forget_ms)
+        .map(|sites| sites.labels)
+        .unwrap_or_default()
 }
 
 /// A replica that sends the target.
@@ -128,6 +149,13 @@ impl Lease {
     /// `None` if the target is forgotten.
     pub fn read(value: &[u8], now_ms: i64) -> Option<Self> {
         Self::decode(value).ok().filter(|lease| now_ms < lease.forget_ms)
+    }
+
+    /// Returns whether a series has shown another site.
+    pub fn learn(&mut self, example: &Example) -> bool {
+        let known = self.site_labels.len();
+        self.example.get_or_insert_with(|| example.clone()).teach(example, &mut self.site_labels);
+        self.site_labels.len() > known
     }
 
     pub fn writer(&self, replica: u64) -> Option<&Writer> {

@@ -1,6 +1,6 @@
 //! Groups a request's rows by cluster and replica, without parsing the labels of every known series.
 //!
-//! Each entry of the series cache gets two *tags*: the hash of its cluster, replica and site labels, and its [`SeriesKey`].
+//! Each entry of the series cache gets two *tags*: the hash of its cluster and replica, and its [`SeriesKey`].
 
 use foldhash::HashMap;
 use parking_lot::RwLock;
@@ -8,10 +8,10 @@ use sextant_limits::TenantLimits;
 use sextant_model::{METRIC_NAME, Scope, place::Part};
 use sextant_proto::WriteRequest;
 use sextant_shares::Place;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    keys::{SeriesKey, has_same_name, ignore_replica, label_hash},
+    keys::{Pair, SeriesKey, has_same_name, ignore_replica, label_hash},
     labels::{is_stated_pair, origin_of, remove_replica, site_labels},
     sites::Example,
 };
@@ -43,17 +43,15 @@ pub(super) struct Origin {
     pub common_labels: Vec<u32>,
     /// See [`is_stated_pair`].
     pub is_stated_pair: bool,
-    /// The labels that its cluster had learned when the rows were grouped. `None` if it learns none.
-    pub site_labels: Option<Vec<u32>>,
 }
 
 /// The rows of a request by origin.
 pub(super) struct Origins {
     pub origins: Vec<Origin>,
     /// The index of each row's origin, and its key.
-    pub of_row: Vec<Option<(u32, SeriesKey)>>,
-    /// By the index of the origin and the target.
-    pub examples: HashMap<(u32, u64), Example>,
+    pub keys: Vec<Option<(u32, SeriesKey)>>,
+    /// The first parsed row of each target.
+    pub examples: Vec<(u32, Example)>,
 }
 
 impl Origin {
@@ -89,7 +87,7 @@ pub(super) struct OriginCache(RwLock<Known>);
 struct Known {
     origins: Tags,
     keys: Tags,
-    /// By [`tag_of`].
+    /// By the tag of the origin.
     common_labels: HashMap<u64, Vec<u32>>,
 }
 
@@ -105,7 +103,7 @@ impl OriginCache {
         known.keys = Tags::default();
     }
 
-    /// Parses the new series, and a few known ones. `complete` gets each origin before its keys are made.
+    /// Parses the new series, and a few known ones.
     pub(super) fn group(
         &self,
         workspace: &Workspace,
@@ -113,79 +111,70 @@ impl OriginCache {
         limits: &TenantLimits,
         relabeler: Option<&Relabeler>,
         memory: &IngestMemory,
-        complete: impl Fn(&mut Origin),
     ) -> Origins {
         let rows = &workspace.rows;
         let (mut origins, mut new_tags, mut new_keys) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut by_name, mut by_tag) = (HashMap::<u64, u32>::default(), HashMap::<u64, u32>::default());
+        let mut by_tag = HashMap::<u64, u32>::default();
+        let mut of_row = vec![None; rows.series.len()];
         // For each origin, the labels of all its parsed series.
         let (mut uniform, mut first_series) = (Vec::<Vec<u32>>::new(), HashMap::default());
-        let mut of_row = vec![None; rows.series.len()];
-        let stride = rows.series.len().div_ceil(SAMPLED_SERIES);
-        let known = self.0.read();
+        let (known, stride) = (self.0.read(), rows.series.len().div_ceil(SAMPLED_SERIES));
         for (index, row) in rows.series.iter().enumerate().filter(|(_, row)| row.sent != REFUSED) {
             // A decoded series is cached by its stored labels, which all replicas share.
             let entry = if row.form == LabelForm::Model { NO_ENTRY } else { row.raw };
-            let cached = (known.origins.get(rows.generation, entry), known.keys.get(rows.generation, entry));
-            of_row[index] =
-                by_tag.get(&cached.0).filter(|_| cached.1 != UNKNOWN).map(|at| (*at, SeriesKey(cached.1)));
-            if (of_row[index].is_some() && index % stride != 0) || cached.0 == NO_ORIGIN {
+            let (tag, key) =
+                (known.origins.get(rows.generation, entry), known.keys.get(rows.generation, entry));
+            of_row[index] = by_tag.get(&tag).filter(|_| key != UNKNOWN).map(|at| (*at, SeriesKey(key)));
+            if (of_row[index].is_some() && index % stride != 0) || tag == NO_ORIGIN {
                 continue;
             }
+            let is_new = entry != NO_ENTRY && (tag == UNKNOWN || key == UNKNOWN);
             // Malformed labels are rejected later.
             let pairs = workspace.pairs(index as u32, decoded).unwrap_or_default();
-            let Some((cluster, replica)) = origin_of(&pairs, limits) else {
-                new_tags.extend((entry != NO_ENTRY).then_some((entry as usize, NO_ORIGIN)));
-                continue;
-            };
-            let (name, is_stated_pair) = (tag_of(cluster, replica), is_stated_pair(&pairs, limits));
-            let at = *by_name.entry(name).or_insert_with(|| {
-                let [cluster, replica] =
-                    [cluster, replica].map(|name| String::from_utf8_lossy(name).into_owned());
-                let mut origin = Origin { cluster, replica, is_stated_pair, ..Origin::default() };
-                complete(&mut origin);
-                origins.push(origin);
-                origins.len() as u32 - 1
-            });
-            let learned = origins[at as usize].site_labels.as_deref().unwrap_or_default();
-            let (key, labels) =
-                describe(pairs, site_labels(is_stated_pair, limits), learned, limits, relabeler);
-            // A key that was made with fewer labels has another tag, and so is made again.
-            let tag = learned.iter().fold(name, |tag, label| xxh3_64_with_seed(&label.to_le_bytes(), tag));
-            if entry != NO_ENTRY && cached != (tag, key.0) {
+            let names = origin_of(&pairs, limits);
+            let tag = names.map_or(NO_ORIGIN, |(cluster, replica)| tag_of(cluster, replica));
+            if is_new {
                 new_tags.push((entry as usize, tag));
+            }
+            let Some((cluster, replica)) = names else { continue };
+            let is_stated_pair = is_stated_pair(&pairs, limits);
+            let (key, labels) = as_stored(pairs, limits, relabeler, |stored| {
+                let labels = Vec::from_iter(stored.iter().map(|(name, value)| label_hash(name, value)));
+                (SeriesKey::of(stored, site_labels(is_stated_pair, limits)), labels)
+            });
+            if is_new {
                 new_keys.push((entry as usize, key.0));
             }
-            match uniform.get_mut(at as usize) {
-                Some(uniform) => uniform.retain(|label| labels.contains(label)),
-                None => uniform.push(labels.clone()),
-            }
-            if origins[at as usize].site_labels.is_some() {
-                first_series.entry((at, key.target())).or_insert(labels);
-            }
-            by_tag.insert(tag, at);
+            let at = *by_tag.entry(tag).or_insert_with(|| {
+                let [cluster, replica] =
+                    [cluster, replica].map(|name| String::from_utf8_lossy(name).into_owned());
+                let common_labels = known.common_labels.get(&tag).unwrap_or(&labels).clone();
+                uniform.push(labels.clone());
+                origins.push(Origin { cluster, replica, common_labels, is_stated_pair });
+                origins.len() as u32 - 1
+            });
+            uniform[at as usize].retain(|label| labels.contains(label));
+            first_series.entry((at, key.target())).or_insert((index as u32, labels));
             of_row[index] = Some((at, key));
         }
         let metric_name = label_hash(METRIC_NAME.as_bytes(), b"");
-        for (name, at) in &by_name {
-            let uniform = &uniform[*at as usize];
-            let earlier = known.common_labels.get(name).unwrap_or(uniform).iter().copied();
-            let common =
-                earlier.filter(|label| uniform.contains(label) && !has_same_name(*label, metric_name));
-            origins[*at as usize].common_labels = common.take(COMMON_LABELS_MAX).collect();
+        for (origin, uniform) in origins.iter_mut().zip(&uniform) {
+            origin
+                .common_labels
+                .retain(|label| uniform.contains(label) && !has_same_name(*label, metric_name));
+            origin.common_labels.truncate(COMMON_LABELS_MAX);
         }
-        by_name
-            .retain(|name, at| known.common_labels.get(name) != Some(&origins[*at as usize].common_labels));
+        by_tag.retain(|tag, at| known.common_labels.get(tag) != Some(&origins[*at as usize].common_labels));
         drop(known);
-        if !new_tags.is_empty() || !by_name.is_empty() {
+        if !new_tags.is_empty() || !by_tag.is_empty() {
             let mut known = self.0.write();
             known.origins.learn(rows.generation, &new_tags, memory);
             known.keys.learn(rows.generation, &new_keys, memory);
-            for (name, at) in by_name {
+            for (tag, at) in by_tag {
                 let labels = &origins[at as usize].common_labels;
                 known
                     .common_labels
-                    .entry(name)
+                    .entry(tag)
                     .or_insert_with(|| labels.clone())
                     .retain(|label| labels.contains(label));
             }
@@ -193,21 +182,20 @@ impl OriginCache {
                 *known = Known::default();
             }
         }
-        let examples = first_series
-            .into_iter()
-            .map(|(id, labels)| (id, Example::new(&labels, |label| uniform[id.0 as usize].contains(label))));
-        Origins { origins, of_row, examples: examples.collect() }
+        let examples = first_series.into_iter().map(|((at, _), (row, labels))| {
+            (row, Example::new(&labels, |label| uniform[at as usize].contains(label)))
+        });
+        Origins { origins, keys: of_row, examples: examples.collect() }
     }
 }
 
-/// The key and the label hashes of a series as it is stored, since the tenant's rules may remove what tells replicas apart.
-fn describe(
+/// Passes on the labels of a series as it is stored, since the tenant's rules may remove what tells replicas apart.
+pub(super) fn as_stored<T>(
     mut pairs: Pairs<'_>,
-    site_labels: &[&[u8]],
-    learned: &[u32],
     limits: &TenantLimits,
     relabeler: Option<&Relabeler>,
-) -> (SeriesKey, Vec<u32>) {
+    read: impl FnOnce(&[Pair<'_>]) -> T,
+) -> T {
     remove_replica(&mut pairs, limits);
     let relabelled = relabeler.and_then(|relabeler| relabeler.apply(&mut pairs, limits).ok()?);
     let mut stored = match &relabelled {
@@ -215,8 +203,5 @@ fn describe(
         None => pairs,
     };
     ignore_replica(&mut stored, &limits.ha_replica_label);
-    (
-        SeriesKey::of(&stored, site_labels, learned),
-        stored.iter().map(|(name, value)| label_hash(name, value)).collect(),
-    )
+    read(&stored)
 }

@@ -59,7 +59,7 @@ pub(super) struct Plan {
     pub replaced_ms: Option<i64>,
     /// A new cluster does not fit in the store.
     pub is_full: bool,
-    /// A cluster has other site labels than its rows were grouped by, so the decisions do not count.
+    /// A lease has other site labels than the rows were grouped by, so its target has no decision.
     pub is_outdated: bool,
 }
 
@@ -110,13 +110,7 @@ pub(super) fn plan(table: &Table, request: Request<'_>, now_ms: i64) -> Plan {
     for (at, key) in keys {
         planner.plan.rejections[at] = planner.origin(key, &origins[at], &of_origin[at]).err();
     }
-    let mut plan = planner.plan;
-    if plan.is_outdated {
-        // They would mix the progress of two sites.
-        plan.urgent.clear();
-        plan.notes.clear();
-    }
-    plan
+    planner.plan
 }
 
 impl Planner<'_> {
@@ -128,29 +122,19 @@ impl Planner<'_> {
         if origin.cluster.len().max(origin.replica.len()) > NAME_BYTES_MAX {
             return Err(Rejection::NameTooLong);
         }
-        let mut record = match self.record(&key) {
+        let record = match self.record(&key) {
             Some(record) => record,
             None => self.add_cluster(&key, origin)?,
         };
-        if origin.site_labels.as_ref().is_some_and(|labels| *labels != record.site_labels) {
-            self.plan.is_outdated = true;
-            return Ok(());
-        }
         let silence_ms = age_ms(record.seen_ms, self.now_ms);
         let is_expired = silence_ms >= self.timeouts.failover_ms;
         let mut may_succeed = silence_ms >= self.timeouts.failover_ms.saturating_mul(ELECTION_TIMEOUTS_MAX);
         let leases = self.leases_of(origin, &record);
-        let mut learned = record.site_labels.clone();
         for at in targets {
-            may_succeed |= self.target(*at, origin, &record, &leases, &mut learned);
+            may_succeed |= self.target(*at, origin, &record, &leases);
             self.require(self.plan.decisions[*at].need);
         }
-        if learned != record.site_labels {
-            record.site_labels = learned;
-            self.plan.is_outdated = true;
-            self.plan.elections.insert(key, record);
-            self.require(Need::Confirmation);
-        } else if record.replica == origin.replica {
+        if record.replica == origin.replica {
             // Half, so that the record is renewed in time by a replica that writes once per update timeout.
             if silence_ms >= self.timeouts.update_ms / 2 {
                 self.renew(key, record, if is_expired { Need::Confirmation } else { Need::Renewal });
@@ -218,14 +202,7 @@ impl Planner<'_> {
     }
 
     /// Decides about a target. Returns whether the origin has it in place of the elected replica, if that is silent.
-    fn target(
-        &mut self,
-        at: usize,
-        origin: &Origin,
-        record: &Record,
-        leases: &Leases,
-        learned: &mut Vec<u32>,
-    ) -> bool {
+    fn target(&mut self, at: usize, origin: &Origin, record: &Record, leases: &Leases) -> bool {
         let (target, replica) = (&self.request.targets[at], xxh3_64(origin.replica.as_bytes()));
         let key = lease::key(&leases.prefix, target.hash);
         let stored =
@@ -270,8 +247,17 @@ impl Planner<'_> {
                 return true;
             }
         };
-        if let Some(example) = &target.example {
-            lease.example.get_or_insert_with(|| example.clone()).teach(example, learned);
+        if let Some(grouped_by) = &target.site_labels {
+            if target.example.as_ref().is_some_and(|example| lease.learn(example)) {
+                self.written_bytes += key.len() + lease.encoded_len();
+                self.plan.urgent.insert(key.clone());
+                self.plan.leases.insert(key.clone(), lease.clone());
+                self.require(Need::Confirmation);
+            }
+            if lease.site_labels != *grouped_by {
+                self.plan.is_outdated = true;
+                return false;
+            }
         }
         lease.make_room(replica, if self.has_room(BYTES_MAX_FOR_WRITER) { WRITERS_MAX } else { WRITERS_MIN });
         // What the tenant has stated does not hold for a cluster label that an exporter has set.

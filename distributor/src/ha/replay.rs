@@ -19,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     Grouped,
-    election::{FORGET_MS, Record, Timeouts, age_ms},
+    election::{FORGET_MS, Record, Timeouts, age_ms, prefix},
     gaps::{LAG_MS_MAX, Standing},
     kept::{Body, KeptRequest, Spare, SpareId},
     lease::{self, Doubt, Lease},
@@ -201,7 +201,8 @@ impl Distributor {
         if let Some(lease) = table.get(&key).and_then(|value| Lease::read(value, now_ms)) {
             return Some(lease.standing(xxh3_64(origin.replica.as_bytes())));
         }
-        Some(Record::find(&table, tenant, &origin.cluster, now_ms)?.standing(&origin.replica))
+        let record = Record::read(table.get(&format!("{}{}", prefix(tenant), origin.cluster))?, now_ms)?;
+        Some(record.standing(&origin.replica))
     }
 
     async fn replay(&self, kept: &KeptRequest, replay: Replay) -> Result<(), WriteError> {

@@ -1,16 +1,16 @@
-//! Learns which labels tell apart the sites that share a `cluster`. They become part of the target, so each site has its own leases,
-//! even if the replicas of all sites have the same names.
+//! Gives each site its own lease of a target that several sites have, even if their replicas have the same names.
 //!
-//! A server puts its external labels on every series of a request. A lease has an [`Example`] of that, and a second site differs from it.
-//! A label that is mistaken for an external one only makes targets smaller.
+//! A server puts its external labels on every series of a request. A lease has an [`Example`] of that, from which it learns the labels in
+//! which a second site differs. Series that differ in those then form another target. A label that is mistaken for an external one only
+//! divides that one target.
 
 use prost::Message;
 use sextant_model::METRIC_NAME;
 
 use super::keys::{absent, has_same_name, label_hash};
 
-/// The most labels that one cluster learns.
-const LEARNED_MAX: usize = 32;
+/// The most labels that one lease learns.
+const LEARNED_MAX: usize = 8;
 /// The series of a histogram or a summary must come from one replica.
 const NEVER_EXTERNAL: [&[u8]; 3] = [METRIC_NAME.as_bytes(), b"le", b"quantile"];
 
@@ -42,7 +42,7 @@ impl Example {
         self.uniform.contains(label) || self.own.contains(label)
     }
 
-    /// Adds the labels in which `later` shows another site. Each has this site's value, since its targets stay as they are.
+    /// Adds the labels in which `later` shows another site. Each has this site's value, since this site keeps the lease.
     pub fn teach(&self, later: &Self, learned: &mut Vec<u32>) {
         // That a whole request lacks a label shows only if the two are the same series otherwise.
         let are_twins =

@@ -18,8 +18,10 @@ pub(super) struct Target {
     pub oldest_ms: i64,
     /// The origin of its `up`, if that is another one. Then the exporter has set the cluster label.
     pub scraper: Option<usize>,
-    /// The first of its series that was parsed, if its origin learns site labels.
+    /// One of its series, if any was parsed.
     pub example: Option<Example>,
+    /// Those that its lease had when the rows were grouped. `None` if it learns none.
+    pub site_labels: Option<Vec<u32>>,
     has_up: bool,
     /// The shortest and the longest time between two samples of its witness.
     gaps_ms: Option<(i64, i64)>,
@@ -39,11 +41,10 @@ pub(crate) fn sample_times(rows: &Rows) -> impl Iterator<Item = (u32, i64)> {
     rows.samples.iter().map(|s| (s.row, s.t)).chain(rows.histograms.iter().map(|h| (h.row, h.t)))
 }
 
-/// Returns the targets, and for each row the index of its target. `keys` has each row's origin and key, and `examples` are by origin and target.
+/// Returns the targets, and for each row the index of its target. `keys` has each row's origin and key.
 pub(super) fn group(
     rows: &Rows,
     keys: &[Option<(u32, SeriesKey)>],
-    mut examples: HashMap<(u32, u64), Example>,
     now_ms: i64,
 ) -> (Vec<Target>, Vec<Option<u32>>) {
     let (mut targets, mut positions) = (Vec::new(), HashMap::default());
@@ -56,7 +57,8 @@ pub(super) fn group(
                 progress: None,
                 oldest_ms: i64::MAX,
                 scraper: None,
-                example: examples.remove(&(origin, key.target())),
+                example: None,
+                site_labels: None,
                 has_up: false,
                 gaps_ms: None,
             });

@@ -185,3 +185,20 @@ async fn a_series_that_loses_its_replica_label_ends_where_its_successor_begins()
         assert_eq!(markers, Vec::from_iter((0..ended).map(|at| NOW_MS + 15_000 * ROUNDS + at)), "{limits}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn sites_that_differ_in_two_labels_each_fail_over_alone() {
+    let pair = start(FormatVersion::V5, "");
+    let sites = ["rack=x row=1", "rack=y row=1", "rack=y row=2"];
+    let servers = sites.map(|site| ["a", "b"].map(|replica| format!("{site} __replica__={replica}")));
+    let servers = Vec::from_iter(servers.iter().flatten().map(String::as_str));
+    scrape(&pair, &servers, 0..ROUNDS).await;
+    // The last site's first replica has stopped, and the others send again after a minute.
+    let left = [&servers[..4], &servers[5..]].concat();
+    let stored = scrape(&pair, &left, ROUNDS + 3..2 * ROUNDS + 3).await;
+    assert_eq!(
+        Vec::from_iter(stored.iter().map(|(_, count)| *count)),
+        [2 * ROUNDS as usize; 3],
+        "{stored:?}"
+    );
+}

@@ -214,13 +214,8 @@ async fn check(layout: Layout, event: Event, seed: u64, faults: &mut Vec<String>
     }
     for (labels, scraped) in scrapes {
         let samples = pair.fake.lock().of(&labels.to_string()).samples;
-        let mut stored = Vec::from_iter(samples.iter().map(|sample| (sample.0 - NOW_MS) / 1000));
+        let stored = Vec::from_iter(samples.iter().map(|sample| (sample.0 - NOW_MS) / 1000));
         let event = if labels.get(layout.site_label()) == Some("eu") { event } else { Event::Nothing };
-        // The first scrape may come from both replicas, if the sites' label is learned in between.
-        let interval = scraped[0][1] - scraped[0][0];
-        if layout == Layout::AllButOneLabel && stored.get(1).is_some_and(|time| *time < interval) {
-            stored.remove(usize::from(stored.get(2) == Some(&(stored[0] + interval))));
-        }
         if !is_right(&stored, &scraped, event) || !samples.is_sorted_by_key(|sample| f64::from_bits(sample.1))
         {
             faults.push(format!("{layout:?}, {event:?}, seed {seed}, {labels}: {stored:?} of {scraped:?}"));
