@@ -46,7 +46,9 @@ impl Writer {
         copied: &[bool],
     ) -> Option<Numbers<'a>> {
         let (opened, splitter) = (&block.opened, &mut self.splitter);
-        if !splitter.columns.has_room_for(opened.columns.iter().map(String::as_str))
+        // Rewriting the rows of an invalid template fails.
+        if !opened.templates.iter().all(|template| template.line.is_valid())
+            || !splitter.columns.has_room_for(opened.columns.iter().map(String::as_str))
             || !splitter.metadata.import(&opened.metadata, &mut splitter.columns)
         {
             return None;
