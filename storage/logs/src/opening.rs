@@ -14,6 +14,7 @@
 
 use bytes::Bytes;
 use sextant_model::{Labels, varint};
+use sextant_shard::encoding::{Reader, put_bytes};
 use sextant_storage::{Objects, ReadStats, Result, decompress, names};
 
 use super::{
@@ -106,45 +107,35 @@ fn encode(parts: &[&[u8]], table_bytes: usize) -> Option<Bytes> {
 
 impl Tables {
     fn encode(templates: &[TemplateText], streams: &[StreamRows]) -> Vec<u8> {
-        fn put(out: &mut Vec<u8>, bytes: &[u8]) {
-            varint::put(out, bytes.len() as u64);
-            out.extend_from_slice(bytes);
-        }
         let mut out = Vec::new();
         varint::put(&mut out, templates.len() as u64);
         for template in templates {
-            put(&mut out, template.line.as_bytes());
+            put_bytes(&mut out, template.line.as_bytes());
             out.push(u8::from(template.more));
             varint::put(&mut out, template.metadata.len() as u64);
             for text in template.metadata.iter().flat_map(|(name, format)| [name, format]) {
-                put(&mut out, text.as_bytes());
+                put_bytes(&mut out, text.as_bytes());
             }
         }
         let streams = if streams.len() <= WHOLE_STREAMS_MAX { streams } else { &[] };
         varint::put(&mut out, streams.len() as u64);
-        streams.iter().for_each(|stream| put(&mut out, stream.labels.as_bytes()));
+        streams.iter().for_each(|stream| put_bytes(&mut out, stream.labels.as_bytes()));
         out
     }
 
     /// Returns `None` if they are invalid.
-    pub fn decode(mut rest: &[u8]) -> Option<Self> {
-        fn bytes<'a>(r: &mut &'a [u8]) -> Option<&'a [u8]> {
-            let length = varint::count(r, 1)?;
-            r.split_off(..length)
-        }
-        fn text(r: &mut &[u8]) -> Option<String> {
-            str::from_utf8(bytes(r)?).ok().map(str::to_owned)
-        }
-        let (r, mut templates) = (&mut rest, Vec::new());
-        for _ in 0..varint::count(r, 3)? {
-            let (line, more) = (text(r)?, varint::byte(r)? != 0);
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let text = |r: &mut Reader<'_>| r.text().ok().map(str::to_owned);
+        let (r, mut templates) = (&mut Reader(bytes), Vec::new());
+        for _ in 0..r.count(3).ok()? {
+            let (line, more) = (text(r)?, r.u8().ok()? != 0);
             let metadata =
-                (0..varint::count(r, 2)?).map(|_| Some((text(r)?, text(r)?))).collect::<Option<_>>()?;
+                (0..r.count(2).ok()?).map(|_| Some((text(r)?, text(r)?))).collect::<Option<_>>()?;
             templates.push(TemplateText { line, metadata, more });
         }
-        let streams = (0..varint::count(r, 1)?).map(|_| Labels::from_canonical_bytes(bytes(r)?).ok());
+        let streams = (0..r.count(1).ok()?).map(|_| Labels::from_canonical_bytes(r.bytes().ok()?).ok());
         let streams = streams.collect::<Option<_>>()?;
-        r.is_empty().then_some(Self { templates, streams })
+        r.0.is_empty().then_some(Self { templates, streams })
     }
 }
 

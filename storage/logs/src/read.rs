@@ -148,7 +148,7 @@ impl LogCandidates {
         let pages = self.pages.of_group(group);
         let is_covered =
             |r: &Run| self.covered(group).is_some_and(|it| it.possible.range(r.span()).next().is_some());
-        self.has_group(group) && runs.iter().any(|r| pages & pages_of(&r.span()) != 0 || is_covered(r))
+        runs.iter().any(|r| pages & pages_of(&r.span()) != 0 || is_covered(r))
     }
 
     /// Whether a template's lines match all search strings. `None` if each line must be checked.

@@ -241,25 +241,26 @@ impl Directory {
         )?;
         let mut rows = Vec::with_capacity(wanted.iter().map(|(at, _)| self.entries[*at].streams.len()).sum());
         let mut matching = Vec::new();
-        let is_broad = wanted.len() == self.entries.len();
         for (number, cached) in wanted {
-            let is_new = cached.is_none();
-            let decoded = cached.or_else(|| read_streams(table.clone(), &self.footer, number).map(Arc::new));
-            let decoded = decoded.ok_or_else(|| unreadable(objects))?;
+            let decoded = match cached {
+                Some(decoded) => decoded,
+                None => {
+                    let decoded = read_streams(table.clone(), &self.footer, number);
+                    let decoded = Arc::new(decoded.ok_or_else(|| unreadable(objects))?);
+                    cache.put_parsed(
+                        CacheKey::Series(block, number as u32),
+                        decoded.clone(),
+                        stream_memory(&decoded),
+                    );
+                    decoded
+                }
+            };
             let positions = Vec::from_iter(decoded.iter().map(|stream| {
                 matchers.iter().all(|m| m.matches(stream.labels.get(&m.name).unwrap_or(""))).then(|| {
                     rows.push(stream.clone());
                     rows.len() as u32 - 1
                 })
             }));
-            // A selector of all streams would have them in the cache twice, and so evict those of other blocks.
-            if is_new && !(is_broad && positions.iter().all(Option::is_some)) {
-                cache.put_parsed(
-                    CacheKey::Series(block, number as u32),
-                    decoded.clone(),
-                    stream_memory(&decoded),
-                );
-            }
             if positions.iter().any(Option::is_some) {
                 matching.push((&self.entries[number], positions));
             }
