@@ -241,9 +241,17 @@ pub(crate) fn payload_ranges(record: &Record<'_>) -> Option<Vec<std::ops::Range<
     (at == record.body.len()).then_some(ranges)
 }
 
-/// Whether the bytes may start with a record that has this seal. A cheap test before computing a checksum.
-pub(crate) fn looks_like_record(bytes: &[u8], seal: Seal) -> bool {
-    bytes.len() >= HEAD_BYTES && u64_at(bytes, 8) == seal.stamp && u32_at(bytes, 60) == MAGIC
+/// How many bytes [`decode`] needs for the record with this header. `None` if it cannot be one with this seal.
+pub(crate) fn stated_bytes(head: &[u8], seal: Seal) -> Option<usize> {
+    let has_stamp = head.len() >= HEAD_BYTES && u64_at(head, 8) == seal.stamp;
+    has_stamp.then(|| record_bytes(u32_at(head, 4) as usize))
+}
+
+/// How many bytes at the start surely begin no record with this seal. A cheap test before computing a checksum.
+pub(crate) fn bytes_without_record(bytes: &[u8], seal: Seal) -> usize {
+    let heads = bytes.as_chunks::<ALIGN>().0.array_windows::<{ HEAD_BYTES / ALIGN }>();
+    let is_other = |head: &[u8]| u64_at(head, 8) != seal.stamp || u32_at(head, 60) != MAGIC;
+    heads.take_while(|head| is_other(head.as_flattened())).count() * ALIGN
 }
 
 #[cfg(test)]

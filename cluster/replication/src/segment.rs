@@ -1,7 +1,9 @@
-//! The encoding of one segment file: its header, and the scan that finds its end. Pure: no I/O.
+//! The encoding of one segment file: its header, and the scan that finds its end. It does no I/O itself.
 //!
 //! A segment is a 4096-byte header followed by records (see [`crate::record`]). It ends with an `End` record if the WAL
 //! continues in another segment. The newest segment ends after its last valid record.
+
+use std::convert::Infallible;
 
 use crate::record::{self, ALIGN, Bad, HEAD_BYTES, Kind, Record, Seal};
 
@@ -13,6 +15,9 @@ pub(crate) const SEGMENT_HEAD_BYTES: usize = 4096;
 pub(crate) const VERSION: u32 = 1;
 
 const MAGIC: &[u8; 8] = b"SXLOGSEG";
+
+/// A scan reads at least this much at a time.
+const READ_BYTES: usize = 256 << 10;
 
 /// A segment header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,60 +95,97 @@ pub(crate) enum Tail {
 pub(crate) struct Scan {
     /// Offset just past the last valid record.
     pub(crate) end: usize,
-    /// The highest synced mark in any valid record.
-    pub(crate) synced: usize,
+    /// The bytes before `end` that no record knows to be synced, as they were read.
+    pub(crate) unsynced: Vec<u8>,
     /// How the records end.
     pub(crate) tail: Tail,
 }
 
-/// Reads the records of a segment in order. `bytes` is the whole file; `visit` gets each record with its offset and may
-/// stop the scan with an error.
-pub(crate) fn scan<'a, E>(
-    bytes: &'a [u8],
-    seal: Seal,
-    mut visit: impl FnMut(usize, Record<'a>) -> Result<(), E>,
-) -> Result<Scan, E> {
-    let mut at = SEGMENT_HEAD_BYTES;
-    let mut synced = SEGMENT_HEAD_BYTES;
-    let bad = loop {
-        match record::decode(bytes.get(at..).unwrap_or_default(), seal) {
-            Ok(found) => {
-                let next = at + found.bytes();
-                synced = synced.max(found.synced as usize);
-                visit(at, found)?;
-                at = next;
-                if found.head.kind == Kind::End {
-                    return Ok(Scan { end: at, synced, tail: Tail::Ended });
-                }
-            }
-            Err(bad) => break bad,
-        }
-    };
-    let tail = match mark_behind(bytes, at, seal) {
-        Some(mark) if mark > at => Tail::Damaged(bad),
-        Some(_) => Tail::Torn(bad),
-        None if bad == Bad::Absent => Tail::Open,
-        None => Tail::Torn(bad),
-    };
-    Ok(Scan { end: at, synced, tail })
+/// The part of a segment that a scan holds. Memory for all of it would cost more than the scan.
+struct Window<R> {
+    read: R,
+    size: usize,
+    start: usize,
+    bytes: Vec<u8>,
 }
 
-/// The highest synced mark of the valid records after a bad one, at any aligned offset. `None` if there are none.
-fn mark_behind(bytes: &[u8], bad_at: usize, seal: Seal) -> Option<usize> {
-    let mut best = None;
-    let mut at = bad_at + ALIGN;
-    while at + HEAD_BYTES <= bytes.len() {
-        let rest = &bytes[at..];
-        if record::looks_like_record(rest, seal)
-            && let Ok(found) = record::decode(rest, seal)
-        {
-            best = best.max(Some(found.synced as usize));
-            at += found.bytes();
-        } else {
-            at += ALIGN;
+impl<E, R: FnMut(&mut [u8], usize) -> Result<(), E>> Window<R> {
+    /// At least `length` bytes from `at` on, unless the segment ends earlier. It may forget those before `kept`.
+    fn bytes(&mut self, kept: usize, at: usize, length: usize) -> Result<&[u8], E> {
+        let (end, held) = (at.saturating_add(length).min(self.size), self.start + self.bytes.len());
+        if end > held {
+            self.bytes.drain(..kept - self.start);
+            self.start = kept;
+            self.bytes.resize(end.max(held + READ_BYTES).min(self.size) - kept, 0);
+            (self.read)(&mut self.bytes[held - kept..], held)?;
         }
+        Ok(&self.bytes[at - self.start..])
     }
-    best
+
+    fn record(&mut self, kept: usize, at: usize, seal: Seal) -> Result<Result<Record<'_>, Bad>, E> {
+        let length = record::stated_bytes(self.bytes(kept, at, HEAD_BYTES)?, seal).unwrap_or(0);
+        Ok(record::decode(self.bytes(kept, at, length)?, seal))
+    }
+
+    /// The highest synced mark of the valid records from `at` on, at any aligned offset. `None` if there are none.
+    fn highest_mark(&mut self, mut at: usize, seal: Seal) -> Result<Option<usize>, E> {
+        let mut best = None;
+        while at + HEAD_BYTES <= self.size {
+            at += match record::bytes_without_record(self.bytes(at, at, HEAD_BYTES)?, seal) {
+                0 => self.record(at, at, seal)?.map_or(ALIGN, |found| {
+                    best = best.max(Some(found.synced as usize));
+                    found.bytes()
+                }),
+                skipped => skipped,
+            };
+        }
+        Ok(best)
+    }
+}
+
+/// Reads the records of a segment of `size` bytes in order. `read` fills a buffer from an offset. `visit` gets each record with its
+/// offset and may stop the scan with an error.
+pub(crate) fn scan<E>(
+    size: usize,
+    read: impl FnMut(&mut [u8], usize) -> Result<(), E>,
+    seal: Seal,
+    mut visit: impl FnMut(usize, Record<'_>) -> Result<(), E>,
+) -> Result<Scan, E> {
+    let mut window = Window { read, size, start: SEGMENT_HEAD_BYTES, bytes: Vec::new() };
+    let (mut end, mut synced) = (SEGMENT_HEAD_BYTES, SEGMENT_HEAD_BYTES);
+    let bad = loop {
+        let found = match window.record(synced, end, seal)? {
+            Ok(found) => found,
+            Err(bad) => break Some(bad),
+        };
+        visit(end, found)?;
+        end += found.bytes();
+        synced = (found.synced as usize).clamp(synced, end);
+        if found.head.kind == Kind::End {
+            break None;
+        }
+    };
+    let unsynced = window.bytes(synced, synced, 0)?[..end - synced].to_vec();
+    let Some(bad) = bad else { return Ok(Scan { end, unsynced, tail: Tail::Ended }) };
+    let tail = match window.highest_mark(end + ALIGN, seal)? {
+        Some(mark) if mark > end => Tail::Damaged(bad),
+        None if bad == Bad::Absent => Tail::Open,
+        _ => Tail::Torn(bad),
+    };
+    Ok(Scan { end, unsynced, tail })
+}
+
+/// Like [`scan`], for a segment in memory.
+pub(crate) fn scan_bytes(bytes: &[u8], seal: Seal, mut visit: impl FnMut(usize, Record<'_>)) -> Scan {
+    let read = |out: &mut [u8], at: usize| {
+        out.copy_from_slice(&bytes[at..][..out.len()]);
+        Ok::<_, Infallible>(())
+    };
+    let Ok(found) = scan(bytes.len(), read, seal, |offset, record| {
+        visit(offset, record);
+        Ok(())
+    });
+    found
 }
 
 #[cfg(test)]

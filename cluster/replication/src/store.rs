@@ -505,15 +505,14 @@ impl Drop for Owner {
 pub fn fuzz_decode_segment(bytes: &[u8]) {
     use crate::{
         record::fuzz_sealed,
-        segment::{SEGMENT_HEAD_BYTES, SegmentHead, scan},
+        segment::{SEGMENT_HEAD_BYTES, SegmentHead, scan_bytes},
     };
     let unknown = SegmentHead { sequence: 1, nonce: 0, bytes: 0 };
     let walk = |bytes: &[u8]| {
         let head = SegmentHead::decode(bytes).unwrap_or(unknown);
-        let _ = scan(bytes, head.seal(), |offset, found| {
+        scan_bytes(bytes, head.seal(), |offset, found| {
             assert!(offset >= SEGMENT_HEAD_BYTES && offset + found.bytes() <= bytes.len());
             let _ = entry::decode(&found, &Bytes::copy_from_slice(found.body));
-            Ok::<_, std::convert::Infallible>(())
         });
     };
     walk(bytes);

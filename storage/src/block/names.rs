@@ -27,9 +27,9 @@ pub const TEMPLATES: &str = "templates.parquet";
 pub const STREAMS: &str = "streams.parquet";
 /// The SQL statement that reconstructs the text of the lines.
 pub const LINES_SQL: &str = "lines.sql";
-/// A copy of the metadata and the small tables of a large log block.
+/// What opening a log block reads.
 pub const SUMMARY: &str = "summary";
-/// The same without the tables, in a block of format 3.
+/// A copy of the metadata of a large log block of format 3.
 pub const OUTLINE: &str = "outline";
 /// A copy of the whole footer: of a large span block, or of a large log block of 0.4.0.
 pub const OPENING: &str = "opening";
@@ -40,10 +40,10 @@ pub const ROWS: &str = "rows.parquet";
 pub const SYMBOLS: &str = "symbols.json.zst";
 
 /// The objects that a block can do without.
-pub const COPIES: [&str; 3] = [OPENING, OUTLINE, SUMMARY];
+pub const COPIES: [&str; 2] = [OPENING, OUTLINE];
 
 /// Every object a block may have, except [`COPIES`]. Cache keys use the index in this list.
-pub const ALL: [&str; 15] = [
+pub const ALL: [&str; 16] = [
     SERIES, SAMPLES, GRID, HISTOGRAMS, EXEMPLARS, METADATA, INDEX, CHECKSUMS, LINES, TEMPLATES, STREAMS,
-    LINES_SQL, ROWS, SYMBOLS, RUNS,
+    LINES_SQL, ROWS, SYMBOLS, RUNS, SUMMARY,
 ];

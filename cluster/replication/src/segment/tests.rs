@@ -33,11 +33,7 @@ impl Segment {
 
     fn scan(&self) -> (usize, usize, Tail) {
         let mut records = 0;
-        let found = scan(&self.bytes, self.head.seal(), |_, _| {
-            records += 1;
-            Ok::<_, ()>(())
-        });
-        let found = found.expect("the visitor does not fail");
+        let found = scan_bytes(&self.bytes, self.head.seal(), |_, _| records += 1);
         (records, found.end, found.tail)
     }
 }
@@ -115,4 +111,24 @@ fn bad_heads_are_refused() {
     let crc = crc32c::crc32c(&newer[..32]);
     newer[32..].copy_from_slice(&crc.to_le_bytes());
     assert_eq!(SegmentHead::decode(&newer), Err(BadHead::Version(2)));
+}
+
+#[test]
+fn records_and_marks_are_found_across_reads() {
+    // The sizes put headers and bodies on both sides of the ends of reads.
+    for body in [0, 1000, READ_BYTES - 3 * HEAD_BYTES / 2, 2 * READ_BYTES + 5] {
+        let (mut s, body) = (Segment::new(), vec![7; body]);
+        s.bytes.resize(16 * READ_BYTES, 0);
+        let mut starts = vec![s.at];
+        while s.at < 9 * READ_BYTES {
+            let synced = starts[starts.len().saturating_sub(2)];
+            s.put(Kind::Membership, &body, synced);
+            starts.push(s.at);
+        }
+        let (records, found) = (starts.len() - 1, scan_bytes(&s.bytes, s.head.seal(), |_, _| {}));
+        assert_eq!(s.scan(), (records, s.at, Tail::Open));
+        assert!(found.unsynced == s.bytes[starts[records - 2]..s.at]);
+        s.bytes[starts[1]..starts[records - 1]].fill(0);
+        assert_eq!(s.scan(), (1, starts[1], Tail::Damaged(Bad::Absent)));
+    }
 }

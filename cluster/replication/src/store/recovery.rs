@@ -1,6 +1,6 @@
 //! Recovers a WAL directory: finds the end of the WAL and rebuilds the index.
 //!
-//! Segments are read in sequence order, one in memory at a time. All but the newest must end with an `End` record. In
+//! Segments are read in sequence order. All but the newest must end with an `End` record. In
 //! the newest, a bad record above every synced mark is a torn tail, which is truncated with a warning. The rest of the
 //! file is zeroed, because a later record of the torn write may be intact, and would reappear after a new record of the
 //! same length. Any other bad record is corruption, and the directory is left untouched.
@@ -12,7 +12,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    io::IoSlice,
+    io::{self, IoSlice},
     path::Path,
     sync::{Arc, atomic::AtomicU64},
 };
@@ -46,7 +46,6 @@ pub(crate) fn recover(options: &StoreOptions, budget: &CacheBudget) -> Result<Re
     files::sync_dir(&*options.disk, dir)?;
     let mut recovery = Recovery { groups: BTreeMap::new(), budget };
     let mut segments: VecDeque<Arc<SegmentFile>> = VecDeque::new();
-    let mut buffer = Vec::new();
     let mut end = None;
     for (i, (sequence, path)) in found.iter().enumerate() {
         if let Some(previous) = segments.back()
@@ -56,10 +55,10 @@ pub(crate) fn recover(options: &StoreOptions, budget: &CacheBudget) -> Result<Re
             return Err(corrupt(&missing, 0, "the file is missing, later segments exist"));
         }
         let nonce = segments.back().map(|s| s.head.nonce);
-        let segment = Arc::new(open_segment(options, path, *sequence, nonce, &mut buffer)?);
-        let scan = recovery.read(&segment, &buffer)?;
+        let segment = Arc::new(open_segment(options, path, *sequence, nonce)?);
+        let scan = recovery.read(&segment)?;
         let is_last = i + 1 == found.len();
-        end = Some(finish(&segment, &scan, &buffer, is_last)?);
+        end = Some(finish(&segment, &scan, is_last)?);
         segments.push_back(segment);
     }
     recovery.check_gaps(segments.front().map(|s| s.path.as_path()))?;
@@ -105,28 +104,34 @@ fn random() -> u64 {
     std::collections::hash_map::RandomState::new().build_hasher().finish() | 1
 }
 
+fn unreadable(path: &Path, error: io::Error) -> StoreError {
+    StoreError::io(format!("reading {}", path.display()), error)
+}
+
+/// If the file was truncated, for example by a copy, the missing part reads as zeros, which are no record.
+fn read_padded(file: &dyn DiskFile, buffer: &mut [u8], at: usize) -> io::Result<()> {
+    let present = file.bytes()?.saturating_sub(at as u64).min(buffer.len() as u64);
+    let (present, missing) = buffer.split_at_mut(present as usize);
+    missing.fill(0);
+    if present.is_empty() { Ok(()) } else { file.read_exact_at(present, at as u64) }
+}
+
 fn open_segment(
     options: &StoreOptions,
     path: &Path,
     sequence: u64,
     nonce: Option<u64>,
-    buffer: &mut Vec<u8>,
 ) -> Result<SegmentFile, StoreError> {
-    let io_error = |e| StoreError::io(format!("reading {}", path.display()), e);
-    let file = options.disk.open(path).map_err(io_error)?;
-    let bytes = usize::try_from(file.bytes().map_err(io_error)?).map_err(|e| corrupt(path, 0, e))?;
-    // The buffer is not cleared, because the read overwrites it.
-    buffer.resize(bytes, 0);
-    file.read_exact_at(buffer, 0).map_err(io_error)?;
-    let head = SegmentHead::decode(buffer).map_err(|bad| match bad {
+    let file = options.disk.open(path).map_err(|e| unreadable(path, e))?;
+    let mut head = [0; segment::SEGMENT_HEAD_BYTES];
+    read_padded(&*file, &mut head, 0).map_err(|e| unreadable(path, e))?;
+    let head = SegmentHead::decode(&head).map_err(|bad| match bad {
         BadHead::Version(found) => StoreError::Version { file: path.to_owned(), found, supported: VERSION },
         other => corrupt(path, 0, other),
     })?;
     if head.sequence != sequence || nonce.is_some_and(|n| n != head.nonce) {
         return Err(corrupt(path, 0, "the file belongs to another WAL or has the wrong sequence number"));
     }
-    // If the file was truncated, for example by a copy, the missing part reads as "no record".
-    buffer.resize(head.bytes as usize, 0);
     Ok(SegmentFile { head, path: path.to_owned(), file, live: AtomicU64::new(0) })
 }
 
@@ -135,7 +140,6 @@ fn open_segment(
 fn finish(
     segment: &SegmentFile,
     scan: &Scan,
-    buffer: &[u8],
     is_last: bool,
 ) -> Result<(usize, bool), StoreError> {
     let path = &segment.path;
@@ -159,8 +163,8 @@ fn finish(
     } else if segment.file.bytes().map_err(io_error)? < bytes {
         segment.file.extend(bytes).map_err(io_error)?;
     }
-    let from = scan.synced.min(scan.end);
-    segment.file.write_all_at(&mut [IoSlice::new(&buffer[from..scan.end])], from as u64).map_err(io_error)?;
+    let from = scan.end - scan.unsynced.len();
+    segment.file.write_all_at(&mut [IoSlice::new(&scan.unsynced)], from as u64).map_err(io_error)?;
     segment.file.sync_all().map_err(io_error)?;
     Ok((scan.end, scan.tail == Tail::Ended))
 }
@@ -185,8 +189,9 @@ struct Recovery<'a> {
 }
 
 impl Recovery<'_> {
-    fn read(&mut self, segment: &Arc<SegmentFile>, bytes: &[u8]) -> Result<Scan, StoreError> {
-        segment::scan(bytes, segment.head.seal(), |offset, record| {
+    fn read(&mut self, segment: &Arc<SegmentFile>) -> Result<Scan, StoreError> {
+        let read = |buffer: &mut [u8], at| read_padded(&*segment.file, buffer, at).map_err(|e| unreadable(&segment.path, e));
+        segment::scan(segment.head.bytes as usize, read, segment.head.seal(), |offset, record| {
             self.take(segment, offset, &record).map_err(|reason| corrupt(&segment.path, offset, reason))
         })
     }
