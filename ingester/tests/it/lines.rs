@@ -69,7 +69,7 @@ impl Bench {
                     for i in rows.positions(&(run.start..run.start + run.rows)) {
                         rows.line(i, &mut line);
                         rows.metadata(i, &mut metadata);
-                        let stream = block.streams()[run.stream as usize].labels.to_string();
+                        let stream = block.labels(run.stream).unwrap().to_string();
                         let key = (stream, rows.timestamp(i), line.clone(), metadata.pairs().count());
                         *found.entry(key).or_default() += 1;
                     }

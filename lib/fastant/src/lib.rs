@@ -2,8 +2,8 @@
 //!
 //! That crate calibrates the CPU's cycle counter before `main`, in a busy loop that takes up to half a second on a virtual machine.
 
-pub use std::time::Instant;
 use std::sync::{Mutex, PoisonError, atomic::Ordering};
+pub use std::time::Instant;
 
 /// An instant that threads share.
 #[derive(Debug)]

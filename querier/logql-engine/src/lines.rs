@@ -24,7 +24,7 @@ use crate::{
     LogError, LogView,
     fields::required_fields,
     plan::Required,
-    scan::{Pauses, Queue, Scan, Stored, Unit, Visitor, Wanted, known_bound},
+    scan::{Pauses, Queue, Scan, Stored, Unit, Visitor, known_bound},
     sieve::Sieve,
 };
 
@@ -377,8 +377,8 @@ struct Search<'a> {
 }
 
 impl Visitor for Search<'_> {
-    fn wants(&mut self, _: &Labels, _: &Run, _: bool) -> Result<Wanted, LogError> {
-        Ok(Wanted::Rows(LogNeeds { text: true, metadata: true, ..LogNeeds::default() }))
+    fn wants(&mut self, _: &Stored, _: &Run) -> Result<Option<LogNeeds>, LogError> {
+        Ok(Some(LogNeeds { text: true, metadata: true, ..LogNeeds::default() }))
     }
 
     fn range(&self) -> (i64, i64) {

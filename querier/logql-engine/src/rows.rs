@@ -224,7 +224,7 @@ impl RowScan {
                 let streams = part.streams.iter().map(|stream| {
                     let rows = stream.rows.iter().cloned().flatten();
                     (
-                        of.labels(&stream.labels),
+                        of.labels(&stream.labels).into_owned(),
                         rows.filter(|&row| of.covers(part.batch.timestamp(row))).collect(),
                     )
                 });

@@ -23,7 +23,7 @@ use crate::{
     alike::{Alike, Outcome, wanted_values},
     fields::required_fields,
     plan::{Required, keeps_all},
-    scan::{PartialRows, PartialVisitor, Pauses, Queue, Scan, Stored, Unit, Visitor, Wanted},
+    scan::{PartialRows, PartialVisitor, Pauses, Queue, Scan, Stored, Unit, Visitor},
 };
 
 /// Cached pipeline results may take one part in this many of a query's memory.
@@ -61,6 +61,7 @@ impl LogView {
             text: leaf.needs_text || pipeline.needs_text(),
             filters,
             labels: pipeline.stream_labels().filter(|_| only_compares_text(leaf)),
+            joins_runs: !leaf.needs_text,
             ..Scan::new(leaf.log.matchers.clone(), (leaf.from_ns.saturating_add(1), leaf.to_ns))
         };
         Ok(SampleScan {
@@ -179,21 +180,16 @@ fn partial_worker<'a, 'p>(
 }
 
 impl Visitor for Adding<'_> {
-    fn wants(&mut self, labels: &Labels, rows: &Run, whole: bool) -> Result<Wanted, LogError> {
-        let metadata = self.alike.stream(labels, self.pipeline).metadata;
-        if whole && !metadata && self.shared.counted_in(rows, &self.sums).is_some() {
-            self.add_runs(labels, std::slice::from_ref(rows))?;
-            return Ok(Wanted::Nothing);
+    fn wants(&mut self, stored: &Stored, run: &Run) -> Result<Option<LogNeeds>, LogError> {
+        let labels = stored.labels(run)?;
+        let metadata = self.alike.stream(&labels, self.pipeline).metadata;
+        if let Some(counted) = self.shared.counted(stored, run, &self.sums).filter(|_| !metadata) {
+            let rows = counted.iter().map(|part| u64::from(part.rows)).sum();
+            stored.of.count_stored(rows, counted.iter().map(|part| part.bytes).sum(), rows);
+            return self.add_runs(&labels, counted).map(|()| None);
         }
         let text = self.leaf.needs_text || self.pipeline.needs_text();
-        Ok(Wanted::Rows(LogNeeds { text, metadata, ..LogNeeds::default() }))
-    }
-
-    fn minutes(&mut self, stored: &Stored, labels: &Labels, run: &Run) -> Result<bool, LogError> {
-        let Some(minutes) = self.shared.counted_by_minute(stored, run, &self.sums) else { return Ok(false) };
-        let rows = minutes.iter().map(|minute| u64::from(minute.rows)).sum();
-        stored.of.count_stored(rows, minutes.iter().map(|minute| minute.bytes).sum(), rows);
-        self.add_runs(labels, minutes).map(|()| true)
+        Ok(Some(LogNeeds { text, metadata, ..LogNeeds::default() }))
     }
 
     fn looks_at_metadata(&self, may_have: &dyn Fn(&str) -> bool) -> bool {

@@ -8,6 +8,7 @@ mod stored;
 mod visitor;
 
 use std::{
+    borrow::Cow,
     fmt,
     sync::{
         Arc,
@@ -28,7 +29,7 @@ pub(crate) use self::{
     bound::known_bound,
     recent::Recent,
     stored::Stored,
-    visitor::{PartialRows, PartialVisitor, Visitor, Wanted},
+    visitor::{PartialRows, PartialVisitor, Visitor},
 };
 use crate::{
     Direction, LogError, LogView,
@@ -58,13 +59,25 @@ pub struct Scan {
     pub first: Option<(usize, Direction)>,
     /// If set, the streams of blocks may come with only these labels.
     pub labels: Option<Vec<String>>,
+    /// Whether streams that agree in those may come as one, with their rows in any order.
+    pub joins_runs: bool,
 }
 
 impl Scan {
     /// Creates a scan of all lines of the matching streams in a time range.
     pub fn new(matchers: Vec<Matcher>, range: (i64, i64)) -> Self {
         let (contains, fields, filters) = Default::default();
-        Self { matchers, range, contains, fields, filters, text: true, first: None, labels: None }
+        Self {
+            matchers,
+            range,
+            contains,
+            fields,
+            filters,
+            text: true,
+            first: None,
+            labels: None,
+            joins_runs: false,
+        }
     }
 
     /// Whether the amount that it reads of a tenant's blocks would tell what text occurs outside the scope. All streams share the
@@ -121,6 +134,9 @@ fn hull(ranges: impl IntoIterator<Item = (i64, i64)>) -> (i64, i64) {
 
 /// An estimate of a run's rows in a range, if they are spread evenly.
 fn rows_within(run: &Run, (start, end): (i64, i64)) -> f64 {
+    if start <= run.min_ns && run.max_ns <= end {
+        return run.rows.into();
+    }
     let length = |from: i64, to: i64| if from <= to { from.abs_diff(to) as f64 + 1.0 } else { 0.0 };
     f64::from(run.rows) * length(run.min_ns.max(start), run.max_ns.min(end)) / length(run.min_ns, run.max_ns)
 }
@@ -218,11 +234,12 @@ impl TenantScan {
     }
 
     /// A stream's labels as the query sees them.
-    pub fn labels(&self, labels: &Labels) -> Labels {
-        let Some(tenant) = &self.tenant else { return labels.clone() };
+    #[inline]
+    pub fn labels<'a>(&self, labels: &'a Labels) -> Cow<'a, Labels> {
+        let Some(tenant) = &self.tenant else { return Cow::Borrowed(labels) };
         let mut labels = labels.to_builder();
         labels.set(TENANT_LABEL, tenant);
-        labels.build()
+        Cow::Owned(labels.build())
     }
 }
 

@@ -9,7 +9,7 @@ use futures::{FutureExt, TryStreamExt};
 use sextant_compile_once::compile_once;
 use sextant_model::{Labels, Matcher};
 use sextant_shard::{LogPart, LogSelect, LogStreamStats};
-use sextant_storage::{ReadOrder, ReadPlan, ReadStep};
+use sextant_storage::{BlockMeta, ReadOrder, ReadPlan, ReadStep};
 use sextant_storage_logs::{Deleted, LogNeeds, Run};
 
 use crate::{
@@ -111,10 +111,13 @@ impl LogView {
     #[compile_once]
     pub async fn stored_label_names(&self, range: (i64, i64)) -> Result<BTreeSet<String>, LogError> {
         let mut names = BTreeSet::new();
-        let mut blocks = self.open_blocks(&[], self.tenants.iter().map(|view| (view, range)).collect());
-        while let Some((view, (block, _memory))) = blocks.try_next().await? {
-            let streams = block.streams().iter().filter(|s| view.selects(&[], &s.labels));
-            add_names(&mut names, streams.map(|s| &s.labels));
+        let blocks = self
+            .tenants
+            .iter()
+            .flat_map(|view| view.blocks(&[], range).into_iter().map(move |meta| (view, meta)));
+        let mut found = self.in_waves(blocks.collect(), move |view, meta| self.names_of(view, meta).boxed());
+        while let Some(own) = found.try_next().await? {
+            names.extend(own);
         }
         Ok(names)
     }
@@ -128,15 +131,24 @@ impl LogView {
     ) -> Result<bool, LogError> {
         for view in &self.tenants {
             let Some(meta) = view.blocks(&[], range).pop() else { continue };
-            let (block, _memory) = self.open_block(view, meta, &[]).await?;
-            let has = |name: &String| {
-                block.streams().iter().any(|s| s.labels.get(name).is_some() && view.selects(&[], &s.labels))
-            };
-            if names.iter().all(has) {
+            if self.names_of(view, meta).await?.is_superset(names) {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// The label names of a block's streams that the caller may see.
+    async fn names_of(&self, view: &TenantView, meta: Arc<BlockMeta>) -> Result<BTreeSet<String>, LogError> {
+        if view.tenant.scope().is_none() {
+            // No label has an empty name, so this selects and decodes no stream.
+            let (block, _memory) = self.open_block(view, meta, &[Matcher::equal("", "none")]).await?;
+            return Ok(block.label_names().into_iter().map(str::to_owned).collect());
+        }
+        let ((block, _memory), mut names) = (self.open_block(view, meta, &[]).await?, BTreeSet::new());
+        let (in_scope, streams) = (view.in_scope(&block)?, (0..).zip(block.streams()?));
+        add_names(&mut names, streams.filter(|(stream, _)| in_scope.has(*stream)).map(|(_, labels)| labels));
+        Ok(names)
     }
 
     /// Whether some block overlaps none of the ranges.
@@ -314,7 +326,7 @@ impl Counter<'_> {
 
     async fn count_block(&self, units: &[StoredUnit], steps: Vec<ReadStep>) -> Result<(), LogError> {
         let block = units[0].open().await?.block;
-        let mut counts = vec![Counts::default(); block.streams().len()];
+        let mut counts = vec![Counts::default(); block.stream_count()];
         if self.is_distinct {
             for (unit, step) in units.iter().zip(steps) {
                 step.run(async { count_runs(&unit.open_distinct().await?, &mut counts).await }).await?;
@@ -322,8 +334,8 @@ impl Counter<'_> {
         } else {
             find_runs(units, steps, &mut counts).await?;
         }
-        let mut streams = block.streams().iter().zip(counts).filter(|(_, [rows, ..])| *rows > 0);
-        streams.try_for_each(|(stream, counts)| self.add(&stream.labels, counts))
+        let mut streams = (0..).zip(counts).filter(|(_, [rows, ..])| *rows > 0);
+        streams.try_for_each(|(stream, counts)| self.add(block.labels(stream)?, counts))
     }
 
     fn add(&self, labels: &Labels, counts: Counts) -> Result<(), LogError> {
@@ -332,11 +344,11 @@ impl Counter<'_> {
             return Ok(());
         }
         let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = found.get_mut(&labels) {
+        if let Some(known) = found.get_mut(&*labels) {
             known.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
         } else {
             self.of.view.results().grow(STREAM_BYTES + 2 * labels.as_bytes().len())?;
-            found.insert(labels, counts);
+            found.insert(labels.into_owned(), counts);
         }
         Ok(())
     }

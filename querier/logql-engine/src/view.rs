@@ -2,7 +2,7 @@
 //!
 //! As for samples, the manifest is loaded before the shards are queried, so each line is read once.
 //!
-//! A tenant's scope hides whole streams. Shards apply it to their lines, and [`TenantView::selects`] to those of blocks.
+//! A tenant's scope hides whole streams. Shards apply it to their lines, and [`TenantView::in_scope`] to those of blocks.
 
 use std::sync::{
     Arc,
@@ -118,6 +118,16 @@ pub(crate) fn overlaps(block: &BlockMeta, (start, end): (i64, i64)) -> bool {
     start <= end && block.overlaps(start.div_euclid(1_000_000), end.div_euclid(1_000_000))
 }
 
+/// Which of a reader's streams the caller may see. `None` is all.
+pub(crate) struct InScope(Option<Vec<bool>>);
+
+impl InScope {
+    #[inline]
+    pub fn has(&self, stream: u32) -> bool {
+        self.0.as_ref().is_none_or(|streams| streams[stream as usize])
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct TenantView {
     pub tenant: ScopedTenant,
@@ -128,10 +138,10 @@ pub(crate) struct TenantView {
 }
 
 impl TenantView {
-    /// Whether a stream matches a selector and is in the caller's scope.
-    pub fn selects(&self, matchers: &[Matcher], labels: &Labels) -> bool {
-        accepts(matchers, labels)
-            && self.tenant.scope().is_none_or(|scope| scope.contains_labels(|name| labels.get(name)))
+    pub fn in_scope(&self, block: &LogBlockReader) -> Result<InScope, LogError> {
+        let Some(scope) = self.tenant.scope() else { return Ok(InScope(None)) };
+        let streams = block.streams()?.into_iter();
+        Ok(InScope(Some(streams.map(|labels| scope.contains_labels(|name| labels.get(name))).collect())))
     }
 
     /// The blocks that may have lines of a selector in an inclusive range of nanoseconds, in order of arrival.
@@ -267,22 +277,21 @@ impl LogView {
         range: (i64, i64),
         enough: u64,
     ) -> Result<u64, LogError> {
-        let (views, mut lines) = (self.views(matchers), 0.0);
+        let (views, mut lines) = (self.views(matchers), 0);
         // All tenants have the same remaining matchers.
         let Some((_, matchers)) = views.first() else { return Ok(0) };
         let mut blocks = self.open_blocks(
             matchers,
             views.iter().map(|(view, _)| (*view, view.retention.clamp(range))).collect(),
         );
-        while lines < enough as f64
+        while lines < enough
             && let Some((view, (block, _memory))) = blocks.try_next().await?
         {
-            let streams = block.streams().iter().filter(|s| view.selects(matchers, &s.labels));
-            let groups = block.groups().iter().filter(|g| g.min_ns <= range.1 && g.max_ns >= range.0);
-            let share = groups.count() as f64 / block.groups().len().max(1) as f64;
-            lines += streams.map(|s| s.rows).sum::<u64>() as f64 * share;
+            let in_scope = view.in_scope(&block)?;
+            let runs = block.groups_within(range).into_iter().flat_map(|group| &block.groups()[group].runs);
+            lines += runs.filter(|run| in_scope.has(run.stream)).map(|run| u64::from(run.rows)).sum::<u64>();
         }
-        Ok(lines as u64)
+        Ok(lines)
     }
 
     /// The number of blocks in the manifests.
@@ -358,7 +367,7 @@ impl LogView {
         ReadScheduler::new(read_memory(self.results.memory()))
     }
 
-    /// Opens a block with at least the matching streams. Also returns the charge for the open block. Its reads charge their pages themselves.
+    /// Opens a block with the matching streams. Also returns the charge for the open block. Its reads charge their pages themselves.
     pub(crate) async fn open_block(
         &self,
         view: &TenantView,

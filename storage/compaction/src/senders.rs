@@ -84,8 +84,8 @@ impl Compaction {
         let mut weights = Weights::default();
         if self.manifests.signal() == LOGS {
             let block = LogBlockReader::open(store, tenant, meta, &[], cache, &stats).await?;
-            for stream in block.streams() {
-                weights.add(place_of(stream.labels.as_bytes()), stream.bytes + stream.rows);
+            for run in block.groups().iter().flat_map(|group| &group.runs) {
+                weights.add(place_of(block.labels(run.stream)?.as_bytes()), run.bytes + u64::from(run.rows));
             }
         } else if let Some(table) = Table::named(self.manifests.signal()) {
             let objects = Objects::new(store, tenant, table.name(), meta, cache);

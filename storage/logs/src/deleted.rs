@@ -7,6 +7,7 @@ use std::{
 
 use sextant_model::Labels;
 use sextant_shard::LineDeletion;
+use sextant_storage::Result;
 
 use super::{
     duplicates::Duplicate,
@@ -37,8 +38,8 @@ pub(super) struct Cut<'a> {
 
 impl LogBlockReader {
     /// Returns a reader that treats rows before their stream's cutoff, in nanoseconds, as deleted.
-    pub fn without_expired(&self, cutoff_ns: impl Fn(&Labels) -> i64) -> Self {
-        Self { cutoffs_ns: self.streams().iter().map(|s| cutoff_ns(&s.labels)).collect(), ..self.clone() }
+    pub fn without_expired(&self, cutoff_ns: impl Fn(&Labels) -> i64) -> Result<Self> {
+        Ok(Self { cutoffs_ns: self.streams()?.into_iter().map(cutoff_ns).collect(), ..self.clone() })
     }
 
     /// Returns a reader that treats the given rows as deleted. Valid only for their row group.
@@ -54,7 +55,9 @@ impl LogBlockReader {
         &self.duplicates[before(run.start)..before(run.span().end)]
     }
 
-    fn skips_nothing(&self) -> bool {
+    /// Whether no tombstone, retention or duplicate applies.
+    #[inline]
+    pub fn skips_nothing(&self) -> bool {
         self.tombstones.is_empty()
             && self.expiries.is_empty()
             && self.cutoffs_ns.is_empty()
@@ -62,14 +65,14 @@ impl LogBlockReader {
     }
 
     fn cut(&self, run: &Run) -> Option<Cut<'_>> {
-        let stream = self.streams().get(run.stream as usize)?;
-        let all = self.tombstones.iter();
-        let all = all.flat_map(|t| LineDeletion::of(&t.selectors, (t.start, t.end), &stream.labels));
-        let all = all.chain(
-            self.tombstones
-                .iter()
-                .filter_map(|t| LineDeletion::of_rules(t.rules.as_ref()?, (t.start, t.end), &stream.labels)),
-        );
+        // A reader with tombstones has decoded its labels.
+        let all = self.tombstones.iter().filter_map(|t| Some((t, self.labels(run.stream).ok()?)));
+        let by_rules = all
+            .clone()
+            .filter_map(|(t, labels)| LineDeletion::of_rules(t.rules.as_ref()?, (t.start, t.end), labels));
+        let all = all
+            .flat_map(|(t, labels)| LineDeletion::of(&t.selectors, (t.start, t.end), labels))
+            .chain(by_rules);
         let all = all.chain(self.expiries.iter().filter_map(|expiry| expiry.deletion(run)));
         let deletions: Vec<_> = all.filter(|d| d.overlaps(run.min_ns, run.max_ns)).collect();
         let cutoff_ns = self.cutoffs_ns.get(run.stream as usize).copied().unwrap_or(i64::MIN);
@@ -79,10 +82,12 @@ impl LogBlockReader {
     }
 
     /// How much of a run is deleted. [`Self::read`] skips those rows.
+    #[inline]
     pub fn deleted(&self, run: &Run) -> Deleted {
-        if self.skips_nothing() {
-            return Deleted::Nothing;
-        }
+        if self.skips_nothing() { Deleted::Nothing } else { self.deleted_by_cuts(run) }
+    }
+
+    fn deleted_by_cuts(&self, run: &Run) -> Deleted {
         match self.cut(run) {
             None => Deleted::Nothing,
             Some(cut) if run.max_ns < cut.cutoff_ns || cut.duplicates.len() == run.rows as usize => {

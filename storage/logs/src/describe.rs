@@ -6,42 +6,35 @@ use arrow_array::{
     Array, ArrayRef, BooleanArray, Int32Array, Int64Array, MapArray, RecordBatch, StringArray,
     builder::{MapBuilder, MapFieldNames, StringBuilder},
     cast::AsArray,
-    types::{Int32Type, Int64Type},
 };
 use arrow_schema::{DataType, Field, FieldRef};
 use bytes::Bytes;
 use parquet::{
-    arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder},
-    bloom_filter::Sbbf,
-    file::{properties::WriterPropertiesPtr, reader::ChunkReader},
-    schema::types::ColumnPath,
+    arrow::{
+        ProjectionMask,
+        arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder},
+    },
+    file::properties::WriterPropertiesPtr,
 };
-use sextant_model::{Labels, varint};
-use sextant_shard::ROW_ID;
+use sextant_model::Labels;
+use sextant_shard::{ROW_ID, encoding::put_bytes};
 use sextant_storage::{Result, RowGroupCutter, StorageError};
 
 use super::{
     clock::ARGUMENTS,
     columns::{Kind, ROW_ID_COLUMN, SCALE},
+    labels::BATCH_STREAMS,
     metadata::{is_metadata, name_of, shared},
     sidecar::{Run, TemplatePages},
     table::small_file,
     template::TemplateText,
 };
 
-/// With more streams, a table is written in small row groups, of which a selector reads few.
-pub(crate) const WHOLE_STREAMS_MAX: usize = 8 << 10;
-const GROUP_STREAMS: usize = 1 << 10;
-/// The filter of a row group is sized for this many label values, and shrinks if it has fewer.
-const GROUP_VALUES: u64 = 16 << 10;
-/// A query checks hundreds of filters.
-const FILTER_FALSE_POSITIVES: f64 = 1e-3;
-/// The path of the column with the label values.
-const LABEL_VALUES: [&str; 3] = ["labels", "key_value", "value"];
+const GROUP_STREAMS: usize = 8 << 10;
 
 /// A stream and its statistics in a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StreamRows {
+pub(crate) struct StreamRows {
     /// The labels.
     pub labels: Labels,
     /// Number of lines.
@@ -107,15 +100,11 @@ pub(crate) fn write_templates(
 
 /// Writes the stream table.
 pub(crate) fn write_streams(streams: &[StreamRows], properties: &WriterPropertiesPtr) -> Result<Bytes> {
-    let (mut properties, mut rows_max) = ((**properties).clone().into_builder(), WHOLE_STREAMS_MAX);
-    if streams.len() > WHOLE_STREAMS_MAX {
-        let values = || ColumnPath::new(LABEL_VALUES.map(str::to_owned).to_vec());
-        properties = properties
-            .set_column_bloom_filter_fpp(values(), FILTER_FALSE_POSITIVES)
-            .set_column_bloom_filter_max_ndv(values(), GROUP_VALUES);
-        rows_max = GROUP_STREAMS;
+    let mut properties = (**properties).clone().into_builder();
+    for name in ["stream", "rows", "bytes", "min_ts", "max_ts"] {
+        properties = properties.set_column_dictionary_enabled(name.into(), false);
     }
-    let groups = RowGroupCutter::new(rows_max).cut(streams, |s| s.labels.as_bytes().len());
+    let groups = RowGroupCutter::new(GROUP_STREAMS).cut(streams, |s| s.labels.as_bytes().len());
     let mut first = 0;
     let groups = groups.into_iter().map(|group| {
         let ids = first..first + group.len() as i32;
@@ -173,57 +162,38 @@ pub(crate) fn read_templates(object: &str, bytes: Bytes) -> Result<Vec<TemplateT
     read().ok_or_else(|| StorageError::corrupt(object, "cannot read the template table"))
 }
 
-/// Returns `None` if the table is not valid Parquet.
-pub(crate) fn read_footer(file: &Bytes) -> Option<ArrowReaderMetadata> {
-    ArrowReaderMetadata::load(file, ArrowReaderOptions::new()).ok()
-}
-
-/// The filter of the label values in each row group of the stream table. Returns `None` if one has none.
-pub(crate) fn read_value_filters(file: &Bytes, footer: &ArrowReaderMetadata) -> Option<Vec<Sbbf>> {
-    let filters = footer.metadata().row_groups().iter().map(|group| {
-        let values = group.columns().iter().find(|column| column.column_path().parts() == LABEL_VALUES)?;
-        Sbbf::read_from_column_chunk(values, file).ok()?.filter(|filter| filter.num_blocks() > 0)
-    });
-    filters.collect()
-}
-
-/// Reads a row group of the stream table in ID order. Returns `None` if it is invalid.
-pub(crate) fn read_streams(
-    file: impl ChunkReader + 'static,
-    footer: &ArrowReaderMetadata,
-    group: usize,
-) -> Option<Vec<StreamRows>> {
-    let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(file, footer.clone());
-    let (mut out, mut encoded) = (Vec::new(), Vec::new());
-    for batch in reader.with_row_groups(vec![group]).with_batch_size(GROUP_STREAMS).build().ok()? {
-        let batch = batch.ok()?;
-        let labels = batch.column_by_name("labels")?.as_map_opt()?;
-        let (names, values) =
-            (labels.keys().as_string_opt::<i32>()?, labels.values().as_string_opt::<i32>()?);
-        let number = |name: &str| batch.column_by_name(name)?.as_primitive_opt::<Int64Type>();
-        let (rows, bytes) = (number("rows")?, number("bytes")?);
-        let (min_ns, max_ns) = (number("min_ts")?, number("max_ts")?);
-        batch.column_by_name("stream")?.as_primitive_opt::<Int32Type>()?;
-        for (row, bounds) in labels.value_offsets().windows(2).enumerate() {
-            encoded.clear();
-            for text in
-                (bounds[0] as usize..bounds[1] as usize).flat_map(|i| [names.value(i), values.value(i)])
-            {
-                varint::put(&mut encoded, text.len() as u64);
-                encoded.extend_from_slice(text.as_bytes());
-            }
-            // Sorting takes most of the time, and the writer has kept the order that it was given.
-            let sorted = Labels::from_canonical_bytes(&encoded).ok();
-            out.push(StreamRows {
-                labels: sorted.or_else(|| Labels::from_pairs(entries(labels, row)?).ok())?,
-                rows: rows.value(row) as u64,
-                bytes: bytes.value(row) as u64,
-                min_ns: min_ns.value(row),
-                max_ns: max_ns.value(row),
-            });
+/// Passes the labels of the stream table to `each`, in ID order and a few at a time.
+pub(crate) fn read_stream_labels(
+    object: &str,
+    file: Bytes,
+    mut each: impl FnMut(&[Labels]) -> Result<()>,
+) -> Result<()> {
+    let bad = || StorageError::corrupt(object, "cannot read the stream table");
+    let footer = ArrowReaderMetadata::load(&file, ArrowReaderOptions::new()).map_err(|_| bad())?;
+    // A batch of several row groups could have too many bytes.
+    for group in 0..footer.metadata().num_row_groups() {
+        let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(file.clone(), footer.clone());
+        let mask = ProjectionMask::columns(reader.parquet_schema(), ["labels"]);
+        let reader = reader.with_projection(mask).with_row_groups(vec![group]).with_batch_size(BATCH_STREAMS);
+        for batch in reader.build().map_err(|_| bad())? {
+            each(&batch.ok().and_then(|batch| labels_of(&batch)).ok_or_else(bad)?)?;
         }
     }
-    Some(out)
+    Ok(())
+}
+
+fn labels_of(batch: &RecordBatch) -> Option<Vec<Labels>> {
+    let (labels, mut encoded) = (batch.column_by_name("labels")?.as_map_opt()?, Vec::new());
+    let (names, values) = (labels.keys().as_string_opt::<i32>()?, labels.values().as_string_opt::<i32>()?);
+    let of_row = |(row, bounds): (usize, &[i32])| {
+        encoded.clear();
+        for text in (bounds[0] as usize..bounds[1] as usize).flat_map(|i| [names.value(i), values.value(i)]) {
+            put_bytes(&mut encoded, text.as_bytes());
+        }
+        // Sorting takes most of the time, and the writer has kept the order that it was given.
+        Labels::from_canonical_bytes(&encoded).ok().or_else(|| Labels::from_pairs(entries(labels, row)?).ok())
+    };
+    labels.value_offsets().windows(2).enumerate().map(of_row).collect()
 }
 
 /// A column of the line table in SQL.

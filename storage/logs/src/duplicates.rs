@@ -59,10 +59,6 @@ fn single_rows<'a>(rows: impl Iterator<Item = &'a u32>) -> Vec<Range<u32>> {
 }
 
 impl LogBlockReader {
-    fn labels_of(&self, run: &Run) -> &Labels {
-        &self.streams()[run.stream as usize].labels
-    }
-
     /// The row groups that overlap an inclusive range of nanoseconds.
     pub fn groups_within(&self, (min_ns, max_ns): (i64, i64)) -> Vec<usize> {
         let groups = self.groups().iter().enumerate();
@@ -83,11 +79,7 @@ impl LogBlockReader {
         if others.is_empty() {
             return Ok(Arc::default());
         }
-        let mut key = Xxh3Default::new();
-        (group, earlier.meta().id, runs.len(), self.tombstones.len()).hash(&mut key);
-        runs.iter().for_each(|run| run.start.hash(&mut key));
-        self.tombstones.iter().chain(&earlier.tombstones).for_each(|t| t.id.hash(&mut key));
-        let (cache, key) = (self.objects.cache(), CacheKey::Matching(self.meta().id, key.digest128()));
+        let (cache, key) = (self.objects.cache(), self.key_of_duplicates(group, runs, earlier));
         if let Some(known) = cache.parsed(&key) {
             return Ok(known);
         }
@@ -102,9 +94,26 @@ impl LogBlockReader {
         Ok(found)
     }
 
+    fn key_of_duplicates(&self, group: usize, runs: &[Run], earlier: &Self) -> CacheKey {
+        let mut key = Xxh3Default::new();
+        (group, earlier.meta().id, Vec::from_iter(runs.iter().map(|run| run.start)), self.tombstones.len())
+            .hash(&mut key);
+        self.tombstones.iter().chain(&earlier.tombstones).for_each(|t| t.id.hash(&mut key));
+        CacheKey::Matching(self.meta().id, key.digest128())
+    }
+
+    /// Whether their times allow that a row group has rows of `earlier`.
+    pub fn may_repeat(&self, group: usize, earlier: &Self) -> bool {
+        !self.groups_before(group, earlier).is_empty()
+    }
+
     /// Adds the bytes that [`Self::duplicates`] reads of both blocks.
     pub fn duplicate_ranges(&self, group: usize, runs: &[Run], earlier: &Self, out: &mut ReadRanges) {
-        let pairs = self.overlapping(runs, earlier, &self.groups_before(group, earlier));
+        if out.trusts_cache() && self.objects.cache().has(&self.key_of_duplicates(group, runs, earlier)) {
+            return;
+        }
+        // The read itself reports an error.
+        let pairs = self.overlapping(runs, earlier, &self.groups_before(group, earlier)).unwrap_or_default();
         for pairs in pairs.chunk_by(|a, b| a.1 == b.1) {
             let (own, theirs): (Vec<Run>, Vec<Run>) =
                 pairs.iter().map(|(own, _, theirs)| (**own, **theirs)).unzip();
@@ -130,16 +139,17 @@ impl LogBlockReader {
         runs: &'a [Run],
         earlier: &'a Self,
         others: &[usize],
-    ) -> Vec<(&'a Run, usize, &'a Run)> {
-        if others.is_empty() {
-            return Vec::new();
+    ) -> Result<Vec<(&'a Run, usize, &'a Run)>> {
+        let own = runs.iter().map(|run| Ok((self.labels(run.stream)?, run)));
+        let (own, mut pairs): (HashMap<&Labels, &Run>, _) = (own.collect::<Result<_>>()?, Vec::new());
+        for &group in others {
+            for other in &earlier.groups()[group].runs {
+                let run = own.get(earlier.labels(other.stream)?);
+                let run = run.filter(|run| run.min_ns <= other.max_ns && other.min_ns <= run.max_ns);
+                pairs.extend(run.map(|run| (*run, group, other)));
+            }
         }
-        let own: HashMap<&Labels, &Run> = runs.iter().map(|run| (self.labels_of(run), run)).collect();
-        let theirs =
-            others.iter().flat_map(|&group| earlier.groups()[group].runs.iter().map(move |run| (group, run)));
-        let pairs =
-            theirs.filter_map(|(group, other)| Some((*own.get(earlier.labels_of(other))?, group, other)));
-        pairs.filter(|(run, _, other)| run.min_ns <= other.max_ns && other.min_ns <= run.max_ns).collect()
+        Ok(pairs)
     }
 
     async fn find_duplicates(
@@ -150,7 +160,7 @@ impl LogBlockReader {
         others: &[usize],
         stats: &ReadStats,
     ) -> Result<Vec<Duplicate>> {
-        let pairs = self.overlapping(runs, earlier, others);
+        let pairs = self.overlapping(runs, earlier, others)?;
         let (mut overlapping, mut found) =
             (Vec::from_iter(pairs.into_iter().map(|(run, ..)| run)), Vec::new());
         overlapping.sort_unstable_by_key(|run| run.start);
@@ -179,24 +189,26 @@ impl LogBlockReader {
             return Ok(StreamTimes::new());
         };
         let times = |run: &Run| rows.positions(&run.span()).map(|i| (rows.timestamp(i), i as u32)).collect();
-        Ok(runs.iter().map(|run| (self.labels_of(run).clone(), times(run))).collect())
+        runs.iter().map(|run| Ok((self.labels(run.stream)?.clone(), times(run)))).collect()
     }
 
     /// The runs whose time range has a `later` row of their stream.
-    fn runs_around<R>(&self, group: usize, later: &StreamTimes<R>) -> Vec<&Run> {
-        let overlaps = |run: &&Run| {
-            later
-                .get(self.labels_of(run))
-                .is_some_and(|rows| !between(rows, run.min_ns, run.max_ns).is_empty())
-        };
-        self.groups()[group].runs.iter().filter(overlaps).collect()
+    fn runs_around<R>(&self, group: usize, later: &StreamTimes<R>) -> Result<Vec<&Run>> {
+        let mut found = Vec::new();
+        for run in &self.groups()[group].runs {
+            let rows = later.get(self.labels(run.stream)?);
+            found.extend(
+                rows.is_some_and(|rows| !between(rows, run.min_ns, run.max_ns).is_empty()).then_some(run),
+            );
+        }
+        Ok(found)
     }
 
     /// Adds the bytes that [`Self::same_time`] reads.
     pub fn same_time_ranges<R>(&self, group: usize, later: &StreamTimes<R>, out: &mut ReadRanges) {
         self.comparison_ranges(
             group,
-            &Vec::from_iter(self.runs_around(group, later).into_iter().copied()),
+            &Vec::from_iter(self.runs_around(group, later).into_iter().flatten().copied()),
             out,
         );
     }
@@ -208,7 +220,7 @@ impl LogBlockReader {
         later: &StreamTimes<R>,
         stats: &ReadStats,
     ) -> Result<Vec<SameTime<R>>> {
-        let runs = self.runs_around(group, later);
+        let runs = self.runs_around(group, later)?;
         let mut streams = Vec::new();
         for (labels, times) in self.times(group, &runs, stats).await? {
             let (later, mut own, mut theirs) = (&later[&labels], Vec::new(), Vec::new());

@@ -35,7 +35,7 @@ use super::{
 const DICTIONARY_INTS_MAX: usize = 256;
 
 /// Pages of strings are halved until they have about this much. Smaller ones compress worse.
-const PAGE_BYTES: usize = 256 << 10;
+pub(crate) const PAGE_BYTES: usize = 256 << 10;
 /// A column has *long text* if its distinct strings take this much, and this much each.
 const LONG_TEXT_BYTES: usize = 1 << 20;
 const LONG_STRING_BYTES: usize = 64;
@@ -226,9 +226,10 @@ impl ColumnEncoder {
 
     fn page_rows(&self, values: Values<'_>, encoding: Encoding, total: usize) -> usize {
         let bytes = match values {
-            Values::Texts(all, _) if self.format >= LogFormat::V4 && encoding != Encoding::RLE_DICTIONARY => {
-                all.len()
-            }
+            _ if self.format < LogFormat::V4 => 0,
+            // Most chunks of a block with many fields are empty, and readers take an absent page for nulls.
+            _ if values.len() == 0 => return total.max(1),
+            Values::Texts(all, _) if encoding != Encoding::RLE_DICTIONARY => all.len(),
             _ => 0,
         };
         let fitting = (total * PAGE_BYTES).checked_div(bytes).unwrap_or(PAGE_ROWS);

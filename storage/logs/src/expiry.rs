@@ -57,22 +57,22 @@ impl Expiry {
 
 impl LogBlockReader {
     /// Returns a reader that treats the lines up to `end_ms` that meet retention rules as deleted. It is valid only for
-    /// the streams that `is_read` marks.
+    /// the streams that `is_read` accepts.
     #[compile_once]
     pub async fn without_matching(
         &self,
         rules: &Condition,
         end_ms: i64,
-        is_read: &[bool],
+        is_read: &(dyn Fn(u32) -> bool + Sync),
         stats: &ReadStats,
     ) -> Result<Self> {
         let unmatched = self.unmatched(rules);
         let mut open = HashSet::new();
-        let mut has_open = vec![false; self.streams().len()];
+        let mut has_open = vec![false; self.stream_count()];
         for (group, flags) in self.groups().iter().zip(&unmatched.0) {
             for (run, flag) in group.runs.iter().zip(flags) {
                 let is_old = run.min_ns.div_euclid(MILLISECOND_NS) <= end_ms;
-                if is_old && is_read[run.stream as usize] && !flag.load(Relaxed) {
+                if is_old && is_read(run.stream) && !flag.load(Relaxed) {
                     open.insert((run.stream, run.min_ns));
                     has_open[run.stream as usize] = true;
                 }
@@ -89,7 +89,7 @@ impl LogBlockReader {
 
     /// The first timestamp of a line that meets retention rules, or else `i64::MAX`.
     pub async fn oldest_match_ms(&self, rules: &Condition, stats: &ReadStats) -> Result<i64> {
-        let by_stream = self.by_stream(rules, i64::MAX, &vec![true; self.streams().len()], stats).await?;
+        let by_stream = self.by_stream(rules, i64::MAX, &vec![true; self.stream_count()], stats).await?;
         let (mut line, mut metadata, mut oldest_ns) = (String::new(), MetadataBuf::default(), i64::MAX);
         for (number, group) in self.groups().iter().enumerate() {
             let mut open = Vec::new();
@@ -141,12 +141,9 @@ impl LogBlockReader {
         is_wanted: &[bool],
         stats: &ReadStats,
     ) -> Result<Vec<Option<LineDeletion<'static>>>> {
-        let of_streams = Vec::from_iter(self.streams().iter().zip(is_wanted).map(|(stream, is_wanted)| {
-            if *is_wanted {
-                LineDeletion::for_stream(rules, &stream.labels)
-            } else {
-                Condition::Always(false)
-            }
+        let streams = self.streams()?;
+        let of_streams = Vec::from_iter(streams.iter().zip(is_wanted).map(|(labels, is_wanted)| {
+            if *is_wanted { LineDeletion::for_stream(rules, labels) } else { Condition::Always(false) }
         }));
         let undecided: HashSet<&Matcher> = of_streams.iter().flat_map(Condition::matchers).collect();
         let mut missing = HashSet::new();
@@ -159,8 +156,8 @@ impl LogBlockReader {
         }
         let mut if_missing =
             |matcher: &Matcher| missing.contains(matcher).then(|| Condition::Always(matcher.matches_empty()));
-        let deletions = self.streams().iter().zip(&of_streams).map(|(stream, rules)| {
-            LineDeletion::of_rules(&rules.replacing(&mut if_missing), (i64::MIN, end_ms), &stream.labels)
+        let deletions = streams.iter().zip(&of_streams).map(|(labels, rules)| {
+            LineDeletion::of_rules(&rules.replacing(&mut if_missing), (i64::MIN, end_ms), labels)
         });
         Ok(deletions.collect())
     }

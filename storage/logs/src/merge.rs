@@ -42,7 +42,7 @@ const MEMORY_PER_BYTE: usize = 4;
 /// Copies of a row group's text while it is rewritten: decoded pages, rows, columns and encoder buffers.
 const GROUP_COPIES: usize = 4;
 /// A merge by place holds up to this many bytes of rows, if the pool allows. It then decodes each row group less often.
-const SECTION_BYTES_MAX: usize = 256 << 20;
+const SECTION_BYTES_MAX: usize = 128 << 20;
 /// How long a merge waits for others to release memory.
 const MEMORY_WAIT: Duration = Duration::from_secs(600);
 
@@ -100,11 +100,12 @@ struct Input {
 }
 
 impl Input {
-    fn new(block: &LogBlockReader, cutoff_ns: Option<i64>) -> Self {
-        Self {
-            unexpired: cutoff_ns.map_or_else(|| block.clone(), |cutoff| block.without_expired(|_| cutoff)),
+    fn new(block: &LogBlockReader, cutoff_ns: Option<i64>) -> Result<Self> {
+        Ok(Self {
+            unexpired: cutoff_ns
+                .map_or_else(|| Ok(block.clone()), |cutoff| block.without_expired(|_| cutoff))?,
             needs_rewrite: block.opened.format == LogFormat::V2 || block.has_deletions(),
-        }
+        })
     }
 }
 
@@ -163,7 +164,7 @@ impl<'a> LogMerge<'a> {
             Arrangement::ByPlace { block_bytes } => {
                 let block_bytes = block_bytes.min(bytes_max);
                 // The margin keeps an output whole that is slightly larger than planned.
-                (Sweep::by_place(blocks, group_bytes, block_bytes), Some(block_bytes / 4 * 5))
+                (Sweep::by_place(blocks, group_bytes, block_bytes)?, Some(block_bytes / 4 * 5))
             }
         };
         let may_copy = split_bytes.is_none() || blocks.iter().all(|b| b.meta().bytes() <= bytes_max);
@@ -180,7 +181,7 @@ impl<'a> LogMerge<'a> {
         })?;
         Ok(Self {
             blocks,
-            inputs: blocks.iter().map(|block| Input::new(block, cutoff_ns)).collect(),
+            inputs: blocks.iter().map(|block| Input::new(block, cutoff_ns)).collect::<Result<_>>()?,
             level,
             cutoff_ns,
             sweep,

@@ -7,8 +7,9 @@ pub(crate) mod shared;
 
 use hashbrown::HashSet;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use sextant_shard::ROW_ID;
 
-use crate::{columns::Kind, render::Template, table::Group};
+use crate::{columns::Kind, read::BlockTemplates, table::Group};
 
 /// The key of [`encode_filled`] in the line table's key-value metadata.
 pub(crate) const FILLED_KEY: &str = "sextant.logs.metadata";
@@ -79,11 +80,9 @@ pub(crate) struct MetadataColumns {
 
 impl MetadataColumns {
     /// `filled` is the value of [`FILLED_KEY`]. Returns `None` if it does not fit the columns.
-    pub fn new(columns: &[String], filled: Option<&str>, templates: &[Template]) -> Option<Self> {
-        let mut out = Self { has_more: templates.iter().any(|template| template.more), ..Self::default() };
-        for (name, _) in templates.iter().flat_map(|template| &template.metadata) {
-            out.in_templates.get_or_insert_with(name.as_str(), str::to_owned);
-        }
+    pub fn new(columns: &[String], filled: Option<&str>, templates: &BlockTemplates) -> Option<Self> {
+        let in_templates = templates.names.iter().filter(|name| *name != ROW_ID).cloned().collect();
+        let mut out = Self { has_more: templates.has_more, in_templates, ..Self::default() };
         let all = Vec::from_iter((0..columns.len()).filter(|&column| is_metadata(&columns[column])));
         for &column in &all {
             match shared::number_of(&columns[column]) {

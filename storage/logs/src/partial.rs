@@ -12,6 +12,7 @@ use super::{
     metadata::Holder,
     read::{LogBlockReader, LogCandidates, LogNeeds, LogRows, MetadataBuf, NO_CODE},
     render::{Template, mark_columns},
+    sidecar::Run,
     template::Piece,
     values::ToldByColumn,
 };
@@ -311,9 +312,11 @@ impl LogBlockReader {
     ) -> impl Iterator<Item = (usize, Holder)> {
         names.iter().enumerate().filter_map(move |(at, wanted)| {
             let holder = self.opened.metadata.holder(&wanted.name, group)?;
-            let mut streams =
-                self.groups().get(group)?.runs.iter().map(|run| &self.streams()[run.stream as usize]);
-            let is_hidden = wanted.yields_to_label && streams.all(|s| s.labels.get(&wanted.name).is_some());
+            let has_label =
+                |run: &Run| self.labels(run.stream).is_ok_and(|labels| labels.get(&wanted.name).is_some());
+            let is_hidden = wanted.yields_to_label
+                && self.has_label(&wanted.name)
+                && self.groups().get(group)?.runs.iter().all(has_label);
             (!is_hidden).then_some((at, holder))
         })
     }

@@ -2,7 +2,6 @@
 
 mod ahead;
 mod column;
-mod kinds;
 mod layout;
 mod lines;
 mod matching;
@@ -10,7 +9,9 @@ mod opened;
 mod page;
 mod rows;
 mod streams;
+mod templates;
 mod times;
+mod v3;
 
 use std::{ops::Range, sync::Arc};
 
@@ -24,24 +25,24 @@ use sextant_storage::{
 
 pub use self::{
     ahead::LogColumns,
-    kinds::StreamKinds,
     lines::RunLines,
     rows::{LogRows, MetadataBuf},
+    streams::StreamKinds,
 };
 use self::{
     column::Numbers,
     matching::{mark_line, spans_of},
     opened::OpenedLines,
     rows::FilteredTemplates,
-    streams::Streams,
+    streams::{DecodedLabels, Streams},
 };
 pub(super) use self::{
     column::{Column, write_value},
     layout::{pack_footer, unpack_footer},
     page::{NO_CODE, Typed},
+    templates::BlockTemplates,
 };
 use super::{
-    describe::StreamRows,
     duplicates::Duplicate,
     expiry::Expiry,
     pages::{GROUP_PAGES, PAGE_ROWS, PageSet},
@@ -64,6 +65,7 @@ pub struct LogBlockReader {
     pub(super) objects: Arc<Objects>,
     pub(super) opened: Arc<OpenedLines>,
     pub(super) streams: Arc<Streams>,
+    pub(super) labels: DecodedLabels,
     /// The tombstones that apply to the block.
     pub(super) tombstones: Vec<Arc<Tombstone>>,
     /// Retention cutoff per stream. Empty if nothing has expired.
@@ -147,8 +149,11 @@ impl LogCandidates {
     pub fn has_any(&self, group: usize, runs: &[Run]) -> bool {
         let pages = self.pages.of_group(group);
         let is_covered =
-            |r: &Run| self.covered(group).is_some_and(|it| it.possible.range(r.span()).next().is_some());
-        runs.iter().any(|r| pages & pages_of(&r.span()) != 0 || is_covered(r))
+            |rows: Range<u32>| self.covered(group).is_some_and(|it| it.possible.range(rows).next().is_some());
+        let adjacent = runs.chunk_by(|run, next| run.span().end == next.start);
+        adjacent
+            .map(|runs| runs[0].start..runs[runs.len() - 1].span().end)
+            .any(|rows| pages & pages_of(&rows) != 0 || is_covered(rows))
     }
 
     /// Whether a template's lines match all search strings. `None` if each line must be checked.
@@ -194,7 +199,7 @@ impl LogCandidates {
 }
 
 impl LogBlockReader {
-    /// Opens a block, reading its small tables, footers and sidecar outline unless they are cached. Reads skip the rows
+    /// Opens a block, reading its summary unless that is cached. Reads skip the rows
     /// deleted by `tombstones`, which come from [`sextant_storage::Manifest::tombstones_of`].
     pub async fn open(
         store: Arc<dyn ObjectStore>,
@@ -207,7 +212,7 @@ impl LogBlockReader {
         Self::open_matching(store, tenant, meta, &[], tombstones, cache, stats).await
     }
 
-    /// Like [`Self::open`], but the reader may lack the streams that a matcher rejects, and their runs. Stream IDs are then its own.
+    /// Like [`Self::open`], but the reader has only the streams that all matchers accept, and their runs. Without any, it has no row groups.
     #[compile_once]
     pub async fn open_matching(
         store: Arc<dyn ObjectStore>,
@@ -220,11 +225,12 @@ impl LogBlockReader {
     ) -> Result<Self> {
         let objects = Objects::new(store, tenant, LOGS, meta, cache);
         let opened = OpenedLines::load(&objects, stats).await?;
-        let streams = opened.streams.select(&objects, &opened.sums, matchers, stats).await?;
+        let streams = Streams::select(&opened, &objects, matchers)?;
         let (cutoffs_ns, duplicates) = Default::default();
-        Ok(Self {
+        let reader = Self {
             objects: Arc::new(objects),
             opened,
+            labels: streams.no_labels(),
             streams,
             tombstones: tombstones.to_vec(),
             cutoffs_ns,
@@ -232,7 +238,12 @@ impl LogBlockReader {
             duplicates,
             lookup_bytes_max: u64::MAX,
             wanted_groups: Arc::default(),
-        })
+        };
+        // Applying tombstones then cannot fail.
+        if !tombstones.is_empty() {
+            reader.streams()?;
+        }
+        Ok(reader)
     }
 
     /// Charges the pages that reads fetch and decode to the query of a scheduler.
@@ -243,8 +254,7 @@ impl LogBlockReader {
 
     /// Approximate memory usage of the open block in bytes.
     pub fn memory(&self) -> usize {
-        // The open block has counted a table that it keeps whole.
-        self.opened.memory + if self.streams.selector.is_some() { self.streams.memory } else { 0 }
+        self.opened.memory + self.streams.memory()
     }
 
     /// Returns the block's manifest entry.
@@ -255,11 +265,6 @@ impl LogBlockReader {
     /// Sort key for arrival order. The outputs of one merge share a sequence number, and sort by their first time and id.
     pub fn arrival(meta: &BlockMeta) -> impl Ord + use<> {
         (meta.seq, meta.min_t, meta.id)
-    }
-
-    /// Returns the streams in ID order.
-    pub fn streams(&self) -> &[StreamRows] {
-        &self.streams.rows
     }
 
     /// Returns the row groups, each with the row ranges of its streams.

@@ -33,11 +33,6 @@ impl Line {
         let pieces: &[Piece] = if flags.is_empty() { &[] } else { self };
         pieces.iter().zip(flags.iter().copied())
     }
-
-    /// At least the number of its pieces.
-    pub fn pieces_max(&self) -> usize {
-        2 * memchr::memchr_iter(b'{', self.format.as_bytes()).count() + 1
-    }
 }
 
 impl Deref for Line {
@@ -74,14 +69,10 @@ impl Template {
         })
     }
 
-    /// Approximate memory usage in bytes, once its line is parsed.
-    pub fn memory(&self) -> usize {
-        let of = |piece: &Piece| {
-            size_of::<Piece>() + if let Piece::Text(text) = piece { text.capacity() } else { 0 }
-        };
-        let metadata = self.metadata.iter().flat_map(|(_, pieces)| pieces);
-        let line = 2 * self.line.format.len() + self.line.pieces_max() * size_of::<Piece>();
-        size_of::<Self>() + line + self.metadata.len() * 64 + metadata.map(of).sum::<usize>()
+    /// Stands for one that cannot be decoded.
+    pub fn invalid() -> Self {
+        let line = Line { format: String::new(), pieces: OnceLock::from(None) };
+        Self { line, metadata: Vec::new(), row_id: Vec::new(), more: false }
     }
 }
 

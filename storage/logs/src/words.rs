@@ -4,11 +4,12 @@
 //! A row group's index refers to nothing outside of it, so a merge copies its bytes.
 //!
 //! The index is a sequence of zstd frames. The first has the vocabulary: the words in order, each with a newline before and after.
-//! The others have *lists* of ascending numbers, each as its length in bytes and the gaps between its numbers, all as varints:
+//! The others have *lists* of ascending numbers, each as twice its length in bytes and the gaps between its numbers, all as varints.
+//! If that first number is odd, the bytes are a bitmap of rows instead, lowest bit first. The lists are:
 //! ```text
 //! the rows that the index covers
 //! the rows with words that the vocabulary had no room for
-//! for each class of ids, the rows that have one
+//! for each class of ids and each escape sequence, the rows that have one
 //! for each bucket, its keys: the next KEY_BITS of the hash * PLACES + the part of the row group that has the key
 //! for each word, the rows that have it
 //! ```
@@ -60,7 +61,7 @@ pub(crate) struct WordIndex {
     bucket_bits: u32,
     classes: Vec<Class>,
     frames: Vec<FrameEnd>,
-    /// The offset of the first frame in the sidecar.
+    /// The offset of the first frame in the object `index`.
     start: u64,
 }
 
@@ -72,7 +73,7 @@ struct FrameEnd {
 }
 
 impl WordIndex {
-    /// Its frames in the sidecar.
+    /// Its frames in the object `index`.
     pub fn range(&self) -> Range<u64> {
         self.start..self.start + self.frames.last().map_or(0, |end| u64::from(end.bytes))
     }

@@ -12,7 +12,7 @@ use arrow_schema::FieldRef;
 use bytes::Bytes;
 use sextant_model::Labels;
 use sextant_storage::{
-    BlockFiles, BlockId, CHUNK_BYTES, LAID_OUT_LEVEL, LOGS, PlaceKey, PlaceRange, Result, names,
+    BlockFiles, BlockId, CHUNK_BYTES, LAID_OUT_LEVEL, LOGS, PlaceKey, PlaceRange, Result, StorageError, names,
 };
 
 use super::{
@@ -20,13 +20,16 @@ use super::{
     duplicates::row_hash,
     encode::{ColumnEncoder, Values},
     format::LogFormat,
+    labels::LabelColumns,
     metadata::is_metadata,
     minutes::MinuteCounter,
     opening::Opening,
     pages::{GROUP_PAGES, GROUP_ROWS, PAGE_ROWS},
     place::{StreamPlace, are_few, by_place, slices},
-    sidecar::{self, GroupRuns, Run, TemplatePages},
+    read::{BlockTemplates, pack_footer},
+    sidecar::{self, GroupRuns, Run, Sections, TemplatePages},
     split::{Guard, Splitter},
+    summary::Summary,
     table::{self, Assembly, Chunk, Group, LineTable, fixed_fields},
     tokens::TokenCollector,
     words::{self, Coverage, WordIndex},
@@ -439,26 +442,44 @@ impl Writer {
         self.finish_with(lines.finish()?, options)
     }
 
-    pub fn finish_with(self, lines: LineTable, options: &LogBlockOptions) -> Result<BlockFiles> {
+    pub fn finish_with(mut self, lines: LineTable, options: &LogBlockOptions) -> Result<BlockFiles> {
         let (used, fields) = self.used_columns();
         let argument = |id: u16| used.iter().position(|&u| u == id).unwrap_or(0);
         let templates = self.splitter.templates.texts_from(0, &argument);
         let properties = table::properties(options)?;
         let (tokens, hash_bits, words) = self.tokens.finish();
-        let tokens = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
-        let (runs, indexes) = (&self.runs, self.word_indexes);
-        let (index, opened) =
-            sidecar::encode(options.format, runs, &self.templates, &words, &self.minutes, &tokens, &indexes);
-        drop(indexes);
-        let (opened, index) = (opened.next_multiple_of(CHUNK_BYTES).min(index.len()), Bytes::from(index));
-        let copy = Opening::object(options.format, &index[..opened], &lines, &templates, &self.streams);
+        let (buckets, entries) = sidecar::encode_tokens(tokens, hash_bits, self.runs.len() as u32);
+        let sidecar =
+            Sections::new(&self.runs, &self.templates, &self.minutes, buckets, &self.word_indexes, &words);
         let mut objects = vec![
             (names::TEMPLATES, write_templates(&templates, &self.templates, &properties)?),
             (names::STREAMS, write_streams(&self.streams, &properties)?),
             (names::LINES_SQL, Bytes::from(lines_sql(&fields))),
-            (names::INDEX, index),
         ];
-        objects.extend(copy);
+        if options.format >= LogFormat::V4 {
+            let frames = self.word_indexes.iter().flatten().map(|(_, frames)| &frames[..]);
+            objects.push((
+                names::INDEX,
+                Vec::from_iter([&entries[..]].into_iter().chain(frames)).concat().into(),
+            ));
+            drop((entries, self.word_indexes));
+            let mut labels = Vec::new();
+            LabelColumns::encode(
+                &Vec::from_iter(self.streams.iter().map(|s| &s.labels)),
+                &mut self.encoder,
+                &mut labels,
+            )?;
+            let footer = pack_footer(&lines.footer, 0)
+                .ok_or_else(|| StorageError::Invalid("packing the footer of the line table".into()))?;
+            let templates = BlockTemplates::encode(&templates, &mut self.encoder)?;
+            let summary = Summary { sidecar, footer: footer.into(), labels: labels.into(), templates };
+            objects.push((names::SUMMARY, summary.encode(&mut self.encoder)?));
+        } else {
+            let index = sidecar::v3::encode(&sidecar, &entries);
+            let opened = (index.len() - entries.len()).next_multiple_of(CHUNK_BYTES).min(index.len());
+            objects.extend(Opening::outline(&index[..opened], &lines).map(|copy| (names::OUTLINE, copy)));
+            objects.push((names::INDEX, index.into()));
+        }
         let places = self
             .streams
             .iter()

@@ -27,8 +27,10 @@ pub enum CacheKey {
     Chunk(ChunkKey),
     /// Checksums and footers.
     Opened(BlockId),
-    /// A row group of the series table, or of the stream table.
+    /// A row group of the series table.
     Series(BlockId, u32),
+    /// The labels of a selector's streams in a batch, keyed by [`matchers_number`] and the batch.
+    Labels(BlockId, u128, u32),
     /// The time spans of the series in a row group.
     Spans(BlockId, u32),
     /// A row group of the grid table, keyed by its file offset.

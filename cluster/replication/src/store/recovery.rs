@@ -137,11 +137,7 @@ fn open_segment(
 
 /// Validates and repairs the tail of a segment. Returns the offset for the next record, and whether the segment is
 /// complete.
-fn finish(
-    segment: &SegmentFile,
-    scan: &Scan,
-    is_last: bool,
-) -> Result<(usize, bool), StoreError> {
+fn finish(segment: &SegmentFile, scan: &Scan, is_last: bool) -> Result<(usize, bool), StoreError> {
     let path = &segment.path;
     match scan.tail {
         Tail::Ended if !is_last => return Ok((scan.end, true)),
@@ -190,7 +186,9 @@ struct Recovery<'a> {
 
 impl Recovery<'_> {
     fn read(&mut self, segment: &Arc<SegmentFile>) -> Result<Scan, StoreError> {
-        let read = |buffer: &mut [u8], at| read_padded(&*segment.file, buffer, at).map_err(|e| unreadable(&segment.path, e));
+        let read = |buffer: &mut [u8], at| {
+            read_padded(&*segment.file, buffer, at).map_err(|e| unreadable(&segment.path, e))
+        };
         segment::scan(segment.head.bytes as usize, read, segment.head.seal(), |offset, record| {
             self.take(segment, offset, &record).map_err(|reason| corrupt(&segment.path, offset, reason))
         })

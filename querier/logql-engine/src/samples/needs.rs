@@ -51,26 +51,21 @@ impl Compiled {
             && self.rest.as_ref().is_some_and(|rest| !rest.needs_text())
     }
 
-    /// The interval to which a whole run can be added without reading it, unless its metadata is needed.
-    pub fn counted_in(&self, run: &Run, sums: &Accumulator) -> Option<u32> {
-        self.only_counts()
-            .then(|| sums.interval(run.min_ns))?
-            .filter(|first| sums.interval(run.max_ns) == Some(*first))
-    }
-
-    /// The minutes of a run, if each of them is [`Self::counted_in`] an interval.
-    pub fn counted_by_minute<'a>(
-        &self,
-        stored: &'a Stored,
-        run: &Run,
-        sums: &Accumulator,
-    ) -> Option<&'a [Run]> {
-        let is_counted = |minute: &Run| {
-            stored.of.covers(minute.min_ns)
-                && stored.of.covers(minute.max_ns)
-                && self.counted_in(minute, sums).is_some()
+    /// A run or else its minutes, if each is in one interval and can be added without reading it, unless its metadata is needed.
+    pub fn counted<'a>(&self, stored: &'a Stored, run: &'a Run, sums: &Accumulator) -> Option<&'a [Run]> {
+        let is_in_one = |run: &Run| {
+            sums.interval(run.min_ns).is_some_and(|first| sums.interval(run.max_ns) == Some(first))
         };
-        self.only_counts().then(|| stored.minutes(run))?.filter(|minutes| minutes.iter().all(is_counted))
+        if !self.only_counts() {
+            return None;
+        }
+        if stored.is_whole(run) && is_in_one(run) {
+            return Some(std::slice::from_ref(run));
+        }
+        let is_counted = |minute: &Run| {
+            stored.of.covers(minute.min_ns) && stored.of.covers(minute.max_ns) && is_in_one(minute)
+        };
+        stored.minutes(run).filter(|minutes| minutes.iter().all(is_counted))
     }
 
     /// As [`crate::scan::PartialVisitor::partial`].
@@ -101,11 +96,11 @@ impl Compiled {
         }
         let (mut runs, mut needs_values) = (stored.runs.clone(), stored.of.scan.text);
         runs.retain(|run| {
-            let labels = stored.labels(run);
+            // The read itself reports an error.
+            let Ok(labels) = stored.labels(run) else { return false };
             let metadata = self.pipeline.needs_metadata(&|name| labels.get(name).is_some());
             needs_values |= metadata;
-            let is_counted = stored.is_whole(run) && self.counted_in(run, sums).is_some();
-            metadata || !(is_counted || self.counted_by_minute(stored, run, sums).is_some())
+            metadata || self.counted(stored, run, sums).is_none()
         });
         match needs_values {
             true => stored.partial_ranges(

@@ -7,6 +7,7 @@ use std::{
 
 use futures::{FutureExt, TryStreamExt};
 use sextant_storage::{BlockMeta, ReadRanges};
+use sextant_storage_logs::Run;
 
 use super::{Stored, TenantScan, hull, rows_within, stored::OpenBlock};
 use crate::{
@@ -77,9 +78,8 @@ impl Blocks {
         });
         while let Some(block) = searched.try_next().await? {
             let mut span = |group| {
-                let runs = block.runs(group, of.scan.range);
-                blocks.rows += runs.iter().map(|r| r.rows as usize).sum::<usize>();
-                hull(runs.iter().map(|r| (r.min_ns, r.max_ns)))
+                let runs = block.runs(group, of.scan.range).inspect(|run| blocks.rows += run.rows as usize);
+                hull(runs.map(|run| (run.min_ns, run.max_ns)))
             };
             let groups =
                 block.reader.groups_within(of.scan.range).into_iter().map(|group| (group, span(group)));
@@ -174,48 +174,79 @@ impl StoredUnit {
     /// An estimate of its rows in the range, if they are spread evenly. It is 0 while its block is not open.
     pub fn rows(&self) -> usize {
         let range = self.blocks.of.scan.range;
-        let runs = self.blocks.peek(self.block).into_iter().flat_map(|block| block.runs(self.group, range));
-        runs.map(|run| rows_within(&run, range)).sum::<f64>() as usize
+        let rows = |block: Arc<OpenBlock>| {
+            block.runs(self.group, range).map(|run| rows_within(run, range)).sum::<f64>()
+        };
+        self.blocks.peek(self.block).map_or(0.0, rows) as usize
+    }
+
+    fn stored(&self, found: Arc<OpenBlock>) -> Stored {
+        let reader = found.reader.clone();
+        Stored::new(self.blocks.of.clone(), found, reader, self.group)
+    }
+
+    /// One for each stream, as comparisons need them.
+    fn runs(&self, found: &OpenBlock) -> Vec<Run> {
+        found.runs(self.group, self.blocks.of.scan.range).copied().collect()
+    }
+
+    /// The blocks that may have its rows too, including its own.
+    fn earlier(&self) -> impl Iterator<Item = usize> {
+        self.blocks
+            .within(self.span)
+            .into_iter()
+            .map(|(number, _)| number)
+            .filter(|number| *number <= self.block)
     }
 
     /// Like [`Self::open`], if its block is open already.
     pub(super) fn peek(&self) -> Option<Stored> {
-        Some(Stored::new(self.blocks.of.clone(), self.blocks.peek(self.block)?, self.group))
+        Some(self.stored(self.blocks.peek(self.block)?))
     }
 
     /// Like [`Self::open`], for planning. With `is_distinct`, adds what [`Self::open_distinct`] reads.
     pub fn ahead(&self, is_distinct: bool, out: &mut ReadRanges) -> Option<Stored> {
-        let Some(stored) = self.peek() else {
+        let Some(found) = self.blocks.peek(self.block) else {
             out.defer();
             return None;
         };
-        let earlier =
-            self.blocks.within(self.span).into_iter().filter(|(n, _)| is_distinct && *n <= self.block);
-        for earlier in earlier.filter_map(|(number, _)| self.blocks.peek(number)) {
-            stored.block.duplicate_ranges(self.group, &stored.runs, &earlier.reader, out);
+        let mut runs = None;
+        for earlier in self.earlier().filter(|_| is_distinct).filter_map(|number| self.blocks.peek(number)) {
+            if found.reader.may_repeat(self.group, &earlier.reader) {
+                found.reader.duplicate_ranges(
+                    self.group,
+                    runs.get_or_insert_with(|| self.runs(&found)),
+                    &earlier.reader,
+                    out,
+                );
+            }
         }
-        Some(stored)
+        Some(self.stored(found))
     }
 
     /// Its rows, including those that an earlier row group has too.
     pub async fn open(&self) -> Result<Stored, LogError> {
-        Ok(Stored::new(self.blocks.of.clone(), self.blocks.open(self.block).await?, self.group))
+        Ok(self.stored(self.blocks.open(self.block).await?))
     }
 
     /// Its rows that no earlier row group has.
     pub async fn open_distinct(&self) -> Result<Stored, LogError> {
-        let (mut stored, mut duplicates) = (self.open().await?, Vec::new());
-        for (earlier, _) in self.blocks.within(self.span) {
-            if earlier <= self.block {
-                let (earlier, stats) = (self.blocks.open(earlier).await?, &stored.of.view.stats.read);
+        let (of, found) = (&self.blocks.of, self.blocks.open(self.block).await?);
+        let (mut runs, mut duplicates) = (None, Vec::new());
+        for earlier in Vec::from_iter(self.earlier()) {
+            let earlier = self.blocks.open(earlier).await?;
+            if found.reader.may_repeat(self.group, &earlier.reader) {
+                let runs = runs.get_or_insert_with(|| self.runs(&found));
                 duplicates.extend_from_slice(
-                    &stored.block.duplicates(self.group, &stored.runs, &earlier.reader, stats).await?,
+                    &found.reader.duplicates(self.group, runs, &earlier.reader, &of.view.stats.read).await?,
                 );
             }
         }
-        if !duplicates.is_empty() {
-            stored.block = stored.block.without_duplicates(duplicates);
-        }
-        Ok(stored)
+        let reader = if duplicates.is_empty() {
+            found.reader.clone()
+        } else {
+            found.reader.without_duplicates(duplicates)
+        };
+        Ok(Stored::new(of.clone(), found, reader, self.group))
     }
 }

@@ -107,7 +107,7 @@ impl Blocks {
         for (block, groups) in self.within(range) {
             let block = self.open(block).await?;
             for run in groups.into_iter().flat_map(|group| block.runs(group, range)) {
-                let labels = &block.reader.streams()[run.stream as usize].labels;
+                let labels = block.reader.labels(run.stream)?;
                 let span = spans.entry(labels.clone()).or_insert(hull([]));
                 *span = hull([*span, (run.min_ns, run.max_ns)]);
             }

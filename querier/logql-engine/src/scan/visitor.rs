@@ -13,14 +13,8 @@ use crate::{Direction, LogError, sieve::Sieve};
 
 /// Consumes rows, stream by stream.
 pub(crate) trait Visitor: Send {
-    /// Returns what the visitor needs from a run, given only its row count, size and time range. If `whole` is set, all
-    /// rows are in the scanned range, so the visitor may count them right here.
-    fn wants(&mut self, labels: &Labels, rows: &Run, whole: bool) -> Result<Wanted, LogError>;
-
-    /// Consumes a run by [`Stored::minutes`] if that suffices, and returns whether it did. Not called if metadata is needed.
-    fn minutes(&mut self, _stored: &Stored, _labels: &Labels, _run: &Run) -> Result<bool, LogError> {
-        Ok(false)
-    }
+    /// Returns what the visitor needs of a run's rows beside their timestamps, or `None` if it has counted them by the index.
+    fn wants(&mut self, stored: &Stored, run: &Run) -> Result<Option<LogNeeds>, LogError>;
 
     /// The first and last timestamp that is still wanted. Other rows need not be read.
     fn range(&self) -> (i64, i64) {
@@ -152,13 +146,4 @@ impl PartialRows<'_> {
     pub fn may_be_wanted(&self, i: usize) -> bool {
         self.candidates.is_none_or(|c| self.rows.matches(i, c) != Some(false))
     }
-}
-
-/// What a visitor needs from a stream's rows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
-    /// Nothing more.
-    Nothing,
-    /// Timestamps and the given columns.
-    Rows(LogNeeds),
 }

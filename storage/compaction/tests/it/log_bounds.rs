@@ -113,7 +113,7 @@ async fn long_labels_make_short_row_groups_of_streams() {
     let (_, file) = files.objects.iter().find(|(name, _)| name == names::STREAMS).unwrap();
     let footer = footer_in(file.clone(), file.len() as u64).unwrap();
     assert_eq!(Vec::from_iter(footer.row_groups().iter().map(|group| group.num_rows())), [7, 5]);
-    assert!(open(&files).await.streams().iter().map(|stream| &stream.labels).eq(&lines.streams));
+    assert!(open(&files).await.streams().unwrap().into_iter().eq(&lines.streams));
 }
 
 #[tokio::test]

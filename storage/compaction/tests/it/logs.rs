@@ -158,7 +158,7 @@ pub async fn all(block: &LogBlockReader) -> Vec<(Labels, Line)> {
                 rows.metadata(i, &mut metadata);
                 let metadata = metadata.pairs().map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
                 let line = Line { stream: 0, timestamp_ns: rows.timestamp(i), text: text.clone(), metadata };
-                out.push((block.streams()[run.stream as usize].labels.clone(), line));
+                out.push((block.labels(run.stream).unwrap().clone(), line));
             }
         }
     }
@@ -221,7 +221,7 @@ async fn lines_of_a_stream_that_is_read_twice_are_kept_whole() {
             for (i, &timestamp_ns) in kept.timestamps_ns().iter().enumerate() {
                 let metadata = kept.metadata(i).map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
                 let line = Line { stream: 0, timestamp_ns, text: kept.line(i).to_owned(), metadata };
-                found.push((block.streams()[run.stream as usize].labels.clone(), line));
+                found.push((block.labels(run.stream).unwrap().clone(), line));
             }
         }
     }
@@ -479,7 +479,7 @@ async fn a_retention_rule_finds_a_field_with_escaped_letters() {
         let rows = vec![Line { stream: 0, timestamp_ns: 1, text: text.to_owned(), metadata: Vec::new() }];
         let lines = Lines { streams: vec![Labels::from_pairs([("env", "dev")]).unwrap()], rows };
         let block = open(&write_log_block(&lines, &LogBlockOptions::default()).unwrap().unwrap()).await;
-        let reader = block.without_matching(&rules, 1, &[true], &ReadStats::default()).await.unwrap();
+        let reader = block.without_matching(&rules, 1, &|_| true, &ReadStats::default()).await.unwrap();
         assert!(all(&reader).await.is_empty(), "{text}");
     }
 }
@@ -516,7 +516,7 @@ async fn a_retention_rule_tests_only_the_lines_that_nothing_else_decides() {
         ("team_name", "a", 4, true, 6),
     ] {
         let rules = Condition::from(Matcher::equal(format!("__row__.{name}"), value));
-        let reader = block.without_matching(&rules, end_ms, &[true], &ReadStats::default()).await.unwrap();
+        let reader = block.without_matching(&rules, end_ms, &|_| true, &ReadStats::default()).await.unwrap();
         assert_eq!((reader.has_deletions(), all(&reader).await.len()), (is_tested, left), "{rules:?}");
     }
 }

@@ -102,6 +102,7 @@ async fn a_tombstone_of_release_0_5_still_deletes_by_a_field_but_a_rule_on_the_l
     assert!(left.iter().map(|(_, line)| line.text.as_str()).eq([texts[1]]));
 
     let rules = Condition::from(Matcher::equal("__label__.env", "dev"));
-    let block = open(&files).await.without_matching(&rules, 9, &[true], &ReadStats::default()).await.unwrap();
+    let block =
+        open(&files).await.without_matching(&rules, 9, &|_| true, &ReadStats::default()).await.unwrap();
     assert!(!block.has_deletions());
 }

@@ -22,7 +22,6 @@ use crate::{
     pages::{GROUP_PAGES, GROUP_ROWS},
     read::TEMPLATE,
     render::Template,
-    sidecar::{self, HEADER_BYTES},
     split::BLOCK_WEIGHT_MAX,
     table::{Chunk, FIXED, Group, fixed_fields},
     template::{put_more, put_name, put_pieces, weight},
@@ -143,12 +142,10 @@ impl Writer {
     /// Imports the index of a block's copied row groups. `moved` has their positions in the output.
     pub(super) async fn copy_index(&mut self, block: &LogBlockReader, moved: &[Option<u32>]) -> Result<()> {
         let index = block.objects.whole(names::INDEX, &ReadStats::default()).await?;
-        let header = index.get(..HEADER_BYTES).unwrap_or_default();
-        let sections = sidecar::sections(block.objects.path(names::INDEX).as_ref(), header)?;
         let known = &block.opened.outline.tokens;
-        let section = index.get(sections[3].start as usize..sections[3].end as usize);
-        let tokens = section.and_then(|s| known.all(s));
-        let tokens = tokens.ok_or_else(|| block.objects.nonsense(names::INDEX, "truncated hash table"))?;
+        let entries = index.get(known.range().start as usize..known.range().end as usize);
+        let tokens =
+            known.all(entries.ok_or_else(|| block.objects.nonsense(names::INDEX, "truncated hash table"))?);
         self.tokens.copy(&tokens, known.hash_bits(), block.opened.outline.words.get(), moved);
         self.tokens.is_folded &= block.opened.is_folded;
         for &group in moved.iter().flatten() {

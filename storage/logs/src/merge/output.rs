@@ -41,13 +41,13 @@ impl Output {
     pub fn new(merge: &LogMerge<'_>, places: &Range<usize>, options: &LogBlockOptions) -> Result<Self> {
         let (mut labels, mut streams) = (Vec::new(), Vec::new());
         for (number, Input { unexpired: block, .. }) in merge.inputs.iter().enumerate() {
-            let mut own = vec![ABSENT; block.streams().len()];
+            let mut own = vec![ABSENT; block.stream_count()];
             for run in block.groups().iter().flat_map(|group| &group.runs) {
                 let stream = run.stream as usize;
                 let is_new = own[stream] == ABSENT && places.contains(&merge.sweep.position(number, run));
                 if is_new && block.deleted(run) != Deleted::All {
                     own[stream] = labels.len() as u32;
-                    labels.push(block.streams()[stream].labels.clone());
+                    labels.push(block.labels(run.stream)?.clone());
                 }
             }
             streams.push(own);
@@ -97,7 +97,7 @@ impl Output {
             }
             if may_copy
                 && runs.len() == group.runs.len()
-                && merge.sweep.is_worth_copying(step.block, block, group)
+                && merge.sweep.is_worth_copying(step.block, block, g)
             {
                 let distinct = distinct(&merge.blocks[..=step.block], block, g, &runs, &stats).await?;
                 copied[g] = runs.iter().all(|run| distinct.deleted(run) == Deleted::Nothing);

@@ -5,14 +5,18 @@
 
 use std::{collections::VecDeque, ops::Range};
 
+use sextant_storage::Result;
+
 use super::loose::ROW_BYTES;
 use crate::{
-    GroupRuns, LogBlockReader, Run,
+    LogBlockReader, Run,
+    encode::PAGE_BYTES,
     place::{FULL_ROWS, SLICE_ROWS_MIN, StreamPlace},
     write::GROUP_BYTES,
 };
 
 /// With more places, the average one has under a quarter of a page, so a query mostly decodes its neighbours' rows.
+/// Long text has smaller pages, and may have as many places.
 const GROUP_PLACES_MAX: usize = 16;
 /// A row group that covers this long is cut by time.
 const LONG_RUN_NS: u64 = 3600 * 1_000_000_000;
@@ -48,11 +52,10 @@ impl Sweep {
     }
 
     /// Brings the rows of each place together, in outputs of up to about `block_bytes`.
-    pub fn by_place(blocks: &[&LogBlockReader], group_bytes: usize, block_bytes: u64) -> Self {
-        let places = |block: &&LogBlockReader| {
-            Vec::from_iter(block.streams().iter().map(|s| StreamPlace::of(&s.labels)))
-        };
-        let places = Vec::from_iter(blocks.iter().map(places));
+    pub fn by_place(blocks: &[&LogBlockReader], group_bytes: usize, block_bytes: u64) -> Result<Self> {
+        let places =
+            |block: &&LogBlockReader| Ok(Vec::from_iter(block.streams()?.into_iter().map(StreamPlace::of)));
+        let places: Vec<_> = blocks.iter().map(places).collect::<Result<_>>()?;
         let mut all = places.concat();
         all.sort_unstable();
         all.dedup();
@@ -62,7 +65,12 @@ impl Sweep {
 
         let (stored, rewritten) = sweep.sizes(blocks, all.len());
         let total: u64 = stored.iter().sum();
-        let outputs = cut(&stored, 0..all.len(), total.div_ceil(total.div_ceil(block_bytes.max(1)).max(1)));
+        let mut outputs =
+            cut(&stored, 0..all.len(), total.div_ceil(total.div_ceil(block_bytes.max(1)).max(1)));
+        if sweep.divides_long_text(blocks, &outputs) {
+            outputs.truncate(1);
+            outputs[0].end = all.len();
+        }
         let groups: usize = blocks.iter().map(|block| block.groups().len()).sum();
         // The margin is for metadata, which the index does not measure.
         let mut section_bytes = group_bytes as u64 / 4 * 3 + 1;
@@ -82,7 +90,7 @@ impl Sweep {
                 sweep.steps.extend((0..blocks.len()).map(step));
             }
         }
-        sweep
+        Ok(sweep)
     }
 
     /// The position of a run's place.
@@ -91,7 +99,8 @@ impl Sweep {
     }
 
     /// Whether a row group of an input is good as it is. `number` is the position of that input.
-    pub fn is_worth_copying(&self, number: usize, block: &LogBlockReader, group: &GroupRuns) -> bool {
+    pub fn is_worth_copying(&self, number: usize, block: &LogBlockReader, g: usize) -> bool {
+        let group = &block.groups()[g];
         let rows_min = if block.meta().is_laid_out() { SLICE_ROWS_MIN } else { FULL_ROWS };
         let bytes: u64 = group.runs.iter().map(|run| run.bytes).sum();
         let is_full =
@@ -101,8 +110,31 @@ impl Sweep {
         }
         // Most runs decide, because some senders have wrong clocks.
         let long = group.runs.iter().filter(|run| run.min_ns.abs_diff(run.max_ns) >= LONG_RUN_NS);
+        let pages = if block.has_small_pages(g) { bytes as usize / PAGE_BYTES } else { 0 };
         long.count() * 2 <= group.runs.len()
-            && distinct(group.runs.iter().map(|run| self.position(number, run))) <= GROUP_PLACES_MAX
+            && distinct(group.runs.iter().map(|run| self.position(number, run)))
+                <= GROUP_PLACES_MAX.max(pages)
+    }
+
+    /// Whether most rows are in row groups of long text that only a division among the outputs would rewrite. Their places have pages of
+    /// their own, so that would double the CPU of ingestion for little.
+    fn divides_long_text(&self, blocks: &[&LogBlockReader], outputs: &[Range<usize>]) -> bool {
+        let (mut divided, mut all) = (0, 0);
+        for (number, block) in blocks.iter().enumerate() {
+            let output =
+                |run: &Run| outputs.partition_point(|places| places.end <= self.position(number, run));
+            for (g, group) in block.groups().iter().enumerate() {
+                let size: u64 = group.runs.iter().map(memory).sum();
+                all += size;
+                if block.has_small_pages(g)
+                    && self.is_worth_copying(number, block, g)
+                    && distinct(group.runs.iter().map(output)) > 1
+                {
+                    divided += size;
+                }
+            }
+        }
+        divided * 2 > all
     }
 
     /// For each place, its share of the inputs' bytes, and the memory of its rows that are rewritten.
@@ -111,8 +143,8 @@ impl Sweep {
         for (number, block) in blocks.iter().enumerate() {
             let all: u64 = block.groups().iter().flat_map(|group| &group.runs).map(memory).sum();
             let share = block.meta().bytes() as f64 / all.max(1) as f64;
-            for group in block.groups() {
-                let is_rewritten = !self.is_worth_copying(number, block, group);
+            for (g, group) in block.groups().iter().enumerate() {
+                let is_rewritten = !self.is_worth_copying(number, block, g);
                 for run in &group.runs {
                     let place = self.position(number, run);
                     stored[place] += (memory(run) as f64 * share) as u64;

@@ -195,15 +195,20 @@ async fn a_merge_by_place_keeps_rows_and_their_order_within_any_limits() {
         let (mut found, stats) = (Lines::new(), ReadStats::default());
         for block in &outputs {
             divided += usize::from(PlaceRange::of(block.meta()).is_some());
-            continued +=
-                usize::from(block.streams().iter().any(|s| s.rows > 0 && found.contains_key(&s.labels)));
+            continued += usize::from(
+                block
+                    .groups()
+                    .iter()
+                    .flat_map(|group| &group.runs)
+                    .any(|run| found.contains_key(block.labels(run.stream).unwrap())),
+            );
             for (g, run) in block
                 .groups()
                 .iter()
                 .enumerate()
                 .flat_map(|(g, group)| group.runs.iter().map(move |run| (g, run)))
             {
-                let labels = &block.streams()[run.stream as usize].labels;
+                let labels = block.labels(run.stream).unwrap();
                 let matchers = Vec::from_iter(
                     labels.iter().map(|(name, value)| sextant_model::Matcher::equal(name, value)),
                 );

@@ -54,11 +54,11 @@ impl LogBlockReader {
             return LogColumns { metadata, is_selective: !fields.is_empty(), ..LogColumns::default() };
         }
         let (mut used, mut leaves) = (vec![false; self.opened.columns.len()], vec![TEMPLATE, DISTANCE]);
-        for (number, template) in self.opened.templates.iter().enumerate() {
+        for number in 0..self.opened.templates.len() {
             match partial {
                 _ if candidates.is_some_and(|c| !c.templates[number]) => {}
                 Some(partial) => _ = self.mark_partial(number, partial, &mut used),
-                None => _ = self.mark_all(template, &mut used),
+                None => _ = self.mark_all(&self.opened.templates[number], &mut used),
             }
             fields.iter().for_each(|field| field.mark(number, self, &mut used));
         }

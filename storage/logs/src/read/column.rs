@@ -4,7 +4,10 @@ use std::{ops::Range, sync::Arc};
 
 use parquet::{
     column::page::PageReader,
-    file::{page_index::offset_index::PageLocation, serialized_reader::SerializedPageReader},
+    file::{
+        metadata::ColumnChunkMetaData, page_index::offset_index::PageLocation,
+        serialized_reader::SerializedPageReader,
+    },
 };
 use sextant_storage::{CacheKey, Keep, ReadCharge, ReadStats, Result, names};
 use smallvec::SmallVec;
@@ -369,9 +372,9 @@ impl LogBlockReader {
         let object =
             self.objects.ranges(names::LINES, &self.opened.sums, &ranges, Keep::OnDisk, stats).await?;
         ReadStats::add(&stats.pages_decoded, missing.len());
-        // Use one reader for all pages, because each new reader rebuilds its decompression tables.
-        let chunk = layout.any_chunk.clone().into_builder();
-        let chunk = chunk.set_data_page_offset(missing[0].location.offset).set_dictionary_page_offset(None);
+        // The reader only parses the headers. Its decompression would set up a context and clear a buffer for each page.
+        let chunk = ColumnChunkMetaData::builder(layout.schema.column(0))
+            .set_data_page_offset(missing[0].location.offset);
         let locations = missing.iter().map(|m| m.location.clone()).collect();
         let rows = self.groups()[group].rows as usize;
         let reader = chunk

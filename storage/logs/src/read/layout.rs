@@ -3,6 +3,8 @@
 //! Every search needs these for all blocks in its range, so they stay in memory. The parsed Parquet footer would take
 //! ten times as much.
 
+use std::sync::Arc;
+
 use parquet::{
     basic::{Encoding, PageType},
     file::{
@@ -20,8 +22,6 @@ use crate::pages::{GROUP_PAGES, HALVINGS_MAX, PAGE_ROWS};
 /// A compact page index for the line table.
 pub(crate) struct Layout {
     pub schema: SchemaDescPtr,
-    /// Gives page readers the compression codec, which is the same for all chunks.
-    pub any_chunk: ColumnChunkMetaData,
     /// By row group and column.
     chunks: Vec<ChunkPages>,
 }
@@ -48,7 +48,7 @@ impl Layout {
                 chunks.push(ChunkPages::new(chunk, index.get(leaf)?.page_locations())?);
             }
         }
-        Some(Self { schema, any_chunk: footer.row_groups().first()?.columns().first()?.clone(), chunks })
+        Some(Self { schema, chunks })
     }
 
     /// Returns a column chunk by row group and column index.
@@ -67,13 +67,14 @@ impl Layout {
 
 /// Encodes what readers need of a footer and its page index, which is a fraction of them if the table has many columns.
 /// ```text
-/// v length | a Parquet footer with only the first row group |
+/// v length | a Parquet footer with only the first `groups` row groups |
 /// for each chunk: z start − end of the chunk before, u8 halvings * 2 + whether it is coded,
 ///                 for each page { z start − end of the page before, z bytes }
 /// ```
 /// `v` is a varint and `z` a zigzag varint. The page before the first ends at the start of the chunk.
-pub(crate) fn pack_footer(footer: &ParquetMetaData) -> Option<Vec<u8>> {
-    let first = ParquetMetaData::new(footer.file_metadata().clone(), footer.row_groups().get(..1)?.to_vec());
+pub(crate) fn pack_footer(footer: &ParquetMetaData, groups: usize) -> Option<Vec<u8>> {
+    let first =
+        ParquetMetaData::new(footer.file_metadata().clone(), footer.row_groups().get(..groups)?.to_vec());
     let (mut thrift, mut out) = (Vec::new(), Vec::new());
     ParquetMetaDataWriter::new(&mut thrift, &first).finish().ok()?;
     thrift.truncate(thrift.len().checked_sub(FOOTER_SIZE)?);
@@ -96,7 +97,7 @@ pub(crate) fn pack_footer(footer: &ParquetMetaData) -> Option<Vec<u8>> {
 }
 
 /// Decodes the result of [`pack_footer`]. Returns `None` if it is invalid.
-pub(crate) fn unpack_footer(mut rest: &[u8]) -> Option<(ParquetMetaData, Layout)> {
+pub(crate) fn unpack_footer(mut rest: &[u8]) -> Option<(Arc<ParquetMetaData>, Layout)> {
     let length = varint::count(&mut rest, 1)?;
     let footer = ParquetMetaDataReader::decode_metadata(rest.split_off(..length)?).ok()?;
     let (mut chunks, mut end) = (Vec::new(), 0i64);
@@ -115,13 +116,10 @@ pub(crate) fn unpack_footer(mut rest: &[u8]) -> Option<(ParquetMetaData, Layout)
         }
         chunks.push(chunk);
     }
-    let (schema, any_chunk) =
-        (footer.file_metadata().schema_descr_ptr(), footer.row_groups().first()?.columns().first()?.clone());
+    let schema = footer.file_metadata().schema_descr_ptr();
     chunks.shrink_to_fit();
-    chunks
-        .len()
-        .is_multiple_of(schema.num_columns())
-        .then_some((footer, Layout { schema, any_chunk, chunks }))
+    let is_whole = !chunks.is_empty() && chunks.len().is_multiple_of(schema.num_columns());
+    is_whole.then(|| (Arc::new(footer), Layout { schema, chunks }))
 }
 
 impl ChunkPages {
@@ -217,7 +215,7 @@ mod tests {
         }
         let table = table.finish().unwrap();
         let footer = footer_in(table.rest.clone(), table.rest.len() as u64).unwrap();
-        let packed = pack_footer(&table.footer).unwrap();
+        let packed = pack_footer(&table.footer, 1).unwrap();
         let (first, layout) = unpack_footer(&packed).unwrap();
         assert_eq!((footer.num_row_groups(), first.num_row_groups()), (2, 1));
         assert_eq!(layout.chunks, Layout::new(&footer).unwrap().chunks);

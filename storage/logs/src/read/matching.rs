@@ -56,12 +56,6 @@ impl LogCandidates {
         self.covered(group).is_none_or(|rows| rows.possible.contains(row) || !rows.all.contains(row))
     }
 
-    /// The rows of a row group that may match, if only the word index finds any, and at most `most`.
-    pub fn few_rows(&self, group: usize, most: usize) -> Option<Vec<u32>> {
-        let rows = self.covered(group).filter(|_| self.pages.of_group(group) == 0)?;
-        (rows.possible.len() <= most as u64).then(|| rows.possible.iter().collect())
-    }
-
     /// Whether a line satisfies the search and the filters.
     pub(super) fn accepts(&self, line: &str) -> bool {
         self.texts.iter().all(|texts| texts.accepts(line))

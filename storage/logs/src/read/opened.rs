@@ -1,32 +1,31 @@
 //! Metadata that every read of a log block needs.
 
-use std::{
-    ops::Range,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
-use futures::TryFutureExt;
+use bytes::Bytes;
 use parquet::{arrow::parquet_to_arrow_schema, file::metadata::ParquetMetaData};
 use sextant_model::{Holds, LinePart};
-use sextant_storage::{CacheKey, Checksums, Keep, Objects, ReadStats, Result, footer, footer_in, names};
+use sextant_storage::{CacheKey, Checksums, Keep, Objects, ReadStats, Result, names};
 
 use super::{
+    BlockTemplates,
     layout::{Layout, unpack_footer},
-    streams::StreamTable,
+    v3,
 };
 use crate::{
     columns::Kind,
-    describe::{WHOLE_STREAMS_MAX, read_templates},
     format::{FORMAT_KEY, LogFormat},
+    labels::LabelColumns,
     metadata::{FILLED_KEY, MetadataColumns},
-    opening::{Opening, Tables},
-    render::Template,
     search::TemplateIndex,
-    sidecar::{self, HEADER_BYTES, Outline, RunTable},
+    sidecar::{Outline, RunTable, Sections},
+    summary::Summary,
     table::{DISTINCT_KEY, FIXED, FOLDED_KEY},
     template::Piece,
-    words::WordIndex,
 };
+
+/// An `index` of up to this size is fetched along with the summary, which saves a search a round trip.
+const SMALL_INDEX_BYTES: u64 = 512 << 10;
 
 /// The checksums, page layout, streams, templates and sidecar outline of a log block.
 pub(crate) struct OpenedLines {
@@ -48,10 +47,33 @@ pub(crate) struct OpenedLines {
     /// The column for metadata that has no column of its own, in row groups of format 3.
     pub more: Option<usize>,
     pub metadata: MetadataColumns,
-    pub streams: StreamTable,
-    pub templates: Vec<Template>,
+    pub labels: LabelColumns,
+    pub runs: RunTable,
+    pub templates: BlockTemplates,
     index: OnceLock<TemplateIndex>,
     pub outline: Outline,
+}
+
+/// What opening a block has fetched.
+pub(super) struct Parts {
+    pub sums: Checksums,
+    /// Maybe without its row groups.
+    pub footer: Arc<ParquetMetaData>,
+    pub layout: Layout,
+    pub sidecar: Sections,
+    pub labels: Bytes,
+    pub templates: Bytes,
+}
+
+async fn parts_of_summary(objects: &Objects, stats: &ReadStats) -> Result<Parts> {
+    let index = Some(0..objects.size(names::INDEX)?).filter(|all| all.end <= SMALL_INDEX_BYTES);
+    let _held = objects.start(names::INDEX, index.as_slice(), stats);
+    let (sums, summary) = futures::try_join!(objects.checksums(stats), objects.whole(names::SUMMARY, stats))?;
+    objects.ranges(names::INDEX, &sums, index.as_slice(), Keep::Everywhere, stats).await?;
+    let bad = || objects.nonsense(names::SUMMARY, "does not have its stated parts");
+    let Summary { sidecar, footer, labels, templates } = Summary::decode(&summary).ok_or_else(bad)?;
+    let (footer, layout) = unpack_footer(&footer).ok_or_else(bad)?;
+    Ok(Parts { sums, footer, layout, sidecar, labels, templates })
 }
 
 impl OpenedLines {
@@ -61,33 +83,17 @@ impl OpenedLines {
         if let Some(opened) = objects.cache().parsed::<Self>(&key) {
             return Ok(opened);
         }
-        let guess = [outline_guess(objects)?];
-        let _held = Opening::name(objects)
-            .is_none()
-            .then(|| (objects.start_footer(names::LINES, stats), objects.start(names::INDEX, &guess, stats)));
-        let has_summary = objects.has(names::SUMMARY);
-        let file = async |name, is_copied: bool| match is_copied {
-            true => Ok(None),
-            false => objects.whole(name, stats).await.map(Some),
-        };
-        let (sums, stream_file, template_file, mut copy) = futures::try_join!(
-            objects.checksums(stats),
-            file(names::STREAMS, has_summary && objects.meta().series <= WHOLE_STREAMS_MAX as u64),
-            file(names::TEMPLATES, has_summary),
-            Opening::read(objects, stats),
-        )?;
-        let Tables { templates: mut texts, streams: labels } =
-            copy.as_mut().and_then(|copy| copy.tables.take()).unwrap_or_default();
-        let (table, (outline, runs)) = match Opening::name(objects).zip(copy) {
-            Some((name, copy)) => from_copy(objects, &sums, name, copy, stats)?,
-            None => futures::try_join!(
-                footer(objects, &sums, names::LINES, stats).map_ok(with_layout),
-                outline(objects, &sums, stats)
-            )?,
-        };
+        let (source, Parts { sums, footer: lines, layout, sidecar, labels, templates }) =
+            match objects.has(names::SUMMARY) {
+                true => (names::SUMMARY, parts_of_summary(objects, stats).await?),
+                false => (names::INDEX, Box::pin(v3::parts(objects, stats)).await?),
+            };
+        let malformed = |part: &str| objects.nonsense(source, format!("malformed {part}"));
+        let (outline, runs) = sidecar.decode().ok_or_else(|| malformed("sidecar sections"))?;
+        let labels = LabelColumns::decode(&labels).ok_or_else(|| malformed("labels of streams"))?;
+        let templates = BlockTemplates::decode(&templates).filter(|all| all.len() == outline.templates.len());
+        let templates = templates.ok_or_else(|| malformed("templates"))?;
         let bad = |e: parquet::errors::ParquetError| objects.nonsense(names::LINES, e.to_string());
-        let (lines, layout) =
-            table.ok_or_else(|| objects.nonsense(names::LINES, "table has no page index"))?;
         let schema = parquet_to_arrow_schema(&layout.schema, None).map_err(bad)?;
         let columns: Vec<String> =
             schema.fields().iter().skip(FIXED.len()).map(|f| f.name().clone()).collect();
@@ -109,35 +115,15 @@ impl OpenedLines {
         };
         let holds: Vec<Holds> = kinds.iter().zip(&columns).map(holds).collect();
         let more = columns.iter().position(|c| c == "more");
-        // Shared by all readers of the block.
-        let memory = layout.memory()
-            + outline.templates.iter().map(|t| size_of_val(t) + t.pages.len() * 4).sum::<usize>()
-            + outline.word_indexes.iter().flatten().map(WordIndex::memory).sum::<usize>()
-            + outline.words.memory();
-        let streams = match stream_file {
-            Some(file) => StreamTable::open(objects, &sums, file, runs, stats)?,
-            // The manifest does not count the streams without rows.
-            None if labels.is_empty() => {
-                StreamTable::open(objects, &sums, objects.whole(names::STREAMS, stats).await?, runs, stats)?
-            }
-            None => StreamTable::of_labels(objects, labels, runs)?,
-        };
-        if !outline.fits(streams.groups()) {
-            return Err(objects.nonsense(names::INDEX, "the word indexes do not fit the row groups"));
-        }
-        if let Some(file) = template_file {
-            texts = read_templates(objects.path(names::TEMPLATES).as_ref(), file)?;
-        }
-        let templates: Option<Vec<Template>> = texts.into_iter().map(Template::new).collect();
-        let templates = templates
-            .ok_or_else(|| objects.nonsense(names::TEMPLATES, "template is not a valid format string"))?;
-        let memory = memory
-            + TemplateIndex::memory(&templates)
-            + templates.iter().map(Template::memory).sum::<usize>();
         let metadata = MetadataColumns::new(&columns, filled, &templates).ok_or_else(|| {
             objects.nonsense(names::LINES, format!("{FILLED_KEY} does not fit the columns"))
         })?;
-        let memory = memory + streams.memory() + metadata.memory();
+        let memory = layout.memory()
+            + outline.memory()
+            + runs.memory()
+            + labels.memory()
+            + templates.memory()
+            + metadata.memory();
         let opened = Arc::new(Self {
             is_distinct,
             is_folded,
@@ -150,7 +136,8 @@ impl OpenedLines {
             holds,
             more,
             metadata,
-            streams,
+            labels,
+            runs,
             templates,
             index: OnceLock::new(),
             outline,
@@ -158,9 +145,7 @@ impl OpenedLines {
         objects.cache().put_parsed(key, opened.clone(), memory);
         Ok(opened)
     }
-}
 
-impl OpenedLines {
     /// Converts a template piece to a description of its text.
     pub fn part<'a>(&self, piece: &'a Piece) -> LinePart<'a> {
         match piece {
@@ -176,45 +161,4 @@ impl OpenedLines {
     pub fn index(&self) -> &TemplateIndex {
         self.index.get_or_init(|| TemplateIndex::new(&self.templates, |piece| self.part(piece)))
     }
-}
-
-/// The start of the sidecar, which probably holds all but the entries of its hash table. A wrong guess costs one more round trip.
-fn outline_guess(objects: &Objects) -> Result<Range<u64>> {
-    let size = objects.size(names::INDEX)?;
-    Ok(0..size.min((512 << 10) + size / 4))
-}
-
-async fn outline(objects: &Objects, sums: &Checksums, stats: &ReadStats) -> Result<(Outline, RunTable)> {
-    let path = objects.path(names::INDEX);
-    let start = objects.range(names::INDEX, sums, outline_guess(objects)?, Keep::Everywhere, stats).await?;
-    let sections = sidecar::sections(path.as_ref(), &start[..HEADER_BYTES.min(start.len())])?;
-    let all = objects
-        .range(names::INDEX, sums, 0..sidecar::outline_bytes(&sections), Keep::Everywhere, stats)
-        .await?;
-    sidecar::decode(path.as_ref(), &all)
-}
-
-/// A footer with at least the first row group, and the pages of all.
-type Footer = (Arc<ParquetMetaData>, Layout);
-
-fn with_layout(footer: Arc<ParquetMetaData>) -> Option<Footer> {
-    Layout::new(&footer).map(|layout| (footer, layout))
-}
-
-fn from_copy(
-    objects: &Objects,
-    sums: &Checksums,
-    name: &'static str,
-    copy: Opening,
-    stats: &ReadStats,
-) -> Result<(Option<Footer>, (Outline, RunTable))> {
-    // A search then finds the buckets of the hash table in the cache.
-    let expected = sums.objects.get(names::INDEX).map_or(&[][..], |sums| &sums.chunks);
-    objects.verify_and_keep(names::INDEX, expected, 0, &copy.index, Keep::Everywhere, stats)?;
-    let footer = match name {
-        names::OPENING => footer_in(copy.footer, objects.size(names::LINES)?).and_then(with_layout),
-        _ => unpack_footer(&copy.footer).map(|(footer, layout)| (Arc::new(footer), layout)),
-    };
-    let footer = footer.ok_or_else(|| objects.nonsense(name, "has no valid footer"))?;
-    Ok((Some(footer), sidecar::decode(objects.path(name).as_ref(), &copy.index)?))
 }

@@ -3,21 +3,25 @@
 //! Most queries compare and count values and need few of them as text, so pages are cached decompressed but not
 //! decoded. Looking up one row takes about 100 ns, and decoding all codes takes 1–2 ns per row.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use parquet::{
-    basic::Encoding,
+    basic::{Encoding, Repetition, Type},
     column::{
         page::{Page as ParquetPage, PageMetadata, PageReader},
         reader::ColumnReaderImpl,
     },
-    data_type::{ByteArrayType, DataType, FixedLenByteArrayType, Int32Type, Int64Type},
+    data_type::Int64Type,
     errors::{ParquetError, Result},
-    schema::types::ColumnDescPtr,
+    schema::types::{ColumnDescPtr, ColumnDescriptor, Type as SchemaType},
 };
+use sextant_storage::decompress;
 
 use crate::search::SoughtValue;
+
+/// Parquet states the size of a page in 31 bits.
+const PAGE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// The code of a null value.
 pub(crate) const NO_CODE: u32 = u32::MAX;
@@ -42,7 +46,7 @@ impl Typed {
             Self::Ints(v) => v.len() * 8,
             Self::Shorts(v) => v.len() * 4,
             Self::Ids(v) => v.len() * 16,
-            Self::Texts(ends, text) => ends.len() * 4 + text.len(),
+            Self::Texts(ends, text) => ends.len() * 4 + text.capacity(),
         }
     }
 
@@ -96,30 +100,50 @@ impl Typed {
         }
     }
 
-    /// Decodes a dictionary page.
-    fn plain(column: &ColumnDescPtr, mut bytes: Bytes, count: usize) -> Result<Self> {
-        let cut = || ParquetError::General("truncated dictionary page".to_owned());
+    /// Decodes `PLAIN` values. Strings stay in their buffer, since fresh memory costs more than decoding.
+    fn plain(column: &ColumnDescPtr, bytes: Bytes, count: usize) -> Result<Self> {
         Ok(match column.physical_type() {
-            parquet::basic::Type::INT32 => Self::Ints(
+            Type::INT32 => Self::Ints(
                 bytes.as_chunks().0.iter().take(count).map(|c| i64::from(i32::from_le_bytes(*c))).collect(),
             ),
-            parquet::basic::Type::INT64 => {
+            Type::INT64 => {
                 Self::Ints(bytes.as_chunks().0.iter().take(count).map(|c| i64::from_le_bytes(*c)).collect())
             }
-            parquet::basic::Type::FIXED_LEN_BYTE_ARRAY => {
-                Self::Ids(bytes.as_chunks::<16>().0.iter().take(count).copied().collect())
+            Type::FIXED_LEN_BYTE_ARRAY => {
+                Self::Ids(bytes.as_chunks().0.iter().take(count).copied().collect())
             }
             _ => {
-                let (mut ends, mut text) = (Vec::with_capacity(count), Vec::with_capacity(bytes.len()));
+                let (mut ends, mut text) = (Vec::with_capacity(count.min(bytes.len())), Vec::from(bytes));
+                let (mut read, mut written) = (0, 0);
                 for _ in 0..count {
-                    let length = bytes.try_get_u32_le().map_err(|_| cut())? as usize;
-                    text.extend_from_slice(bytes.get(..length).ok_or_else(cut)?);
-                    bytes.advance(length);
-                    ends.push(text.len() as u32);
+                    let length =
+                        u32::from_le_bytes(*text[read..].first_chunk().ok_or_else(truncated)?) as usize;
+                    read += size_of::<u32>();
+                    text.get(read..read + length).ok_or_else(truncated)?;
+                    text.copy_within(read..read + length, written);
+                    (read, written) = (read + length, written + length);
+                    ends.push(written as u32);
                 }
+                text.truncate(written);
                 Self::texts(ends, text)?
             }
         })
+    }
+
+    /// Decodes `DELTA_LENGTH_BYTE_ARRAY` strings, which follow their lengths.
+    fn after_lengths(bytes: Bytes, count: usize) -> Result<Self> {
+        let (mut ends, mut end) = (Vec::with_capacity(count), 0_u32);
+        for length in deltas(bytes.clone(), count)? {
+            end = u32::try_from(length)
+                .ok()
+                .and_then(|length| end.checked_add(length))
+                .ok_or_else(truncated)?;
+            ends.push(end);
+        }
+        let start = bytes.len().checked_sub(end as usize).ok_or_else(truncated)?;
+        let mut text = Vec::from(bytes);
+        text.drain(..start);
+        Self::texts(ends, text)
     }
 
     fn texts(ends: Vec<u32>, text: Vec<u8>) -> Result<Self> {
@@ -140,37 +164,35 @@ impl Typed {
         let halves = words(low).into_iter().zip(words(high.get(..count * 4)?));
         Some(Self::Ints(halves.map(|(low, high)| i64::from(high) << 32 | i64::from(low)).collect()))
     }
-
-    /// Decodes all values of a page that is not dictionary-encoded.
-    fn decoded(column: &ColumnDescPtr, page: ParquetPage) -> Result<Self> {
-        Ok(match column.physical_type() {
-            parquet::basic::Type::INT32 => {
-                Self::ints(decode::<Int32Type>(column, page)?.into_iter().map(i64::from).collect())
-            }
-            parquet::basic::Type::INT64 => Self::ints(decode::<Int64Type>(column, page)?),
-            parquet::basic::Type::FIXED_LEN_BYTE_ARRAY => {
-                let ids = decode::<FixedLenByteArrayType>(column, page)?;
-                Self::Ids(ids.iter().map(|id| id.data().first_chunk().copied().unwrap_or_default()).collect())
-            }
-            _ => {
-                let values = decode::<ByteArrayType>(column, page)?;
-                let bytes = values.iter().map(|value| value.len()).sum();
-                let (mut ends, mut text) = (Vec::with_capacity(values.len()), Vec::with_capacity(bytes));
-                for value in values {
-                    text.extend_from_slice(value.data());
-                    ends.push(text.len() as u32);
-                }
-                Self::texts(ends, text)?
-            }
-        })
-    }
 }
 
-fn decode<T: DataType>(column: &ColumnDescPtr, page: ParquetPage) -> Result<Vec<T::T>> {
-    let rows = page.num_values() as usize;
-    let (mut levels, mut values) = (Vec::new(), Vec::with_capacity(rows));
-    let mut reader = ColumnReaderImpl::<T>::new(column.clone(), Box::new(One(Some(page))));
-    reader.read_records(rows, Some(&mut levels), None, &mut values)?;
+fn truncated() -> ParquetError {
+    ParquetError::General("truncated page".to_owned())
+}
+
+/// Decodes the `DELTA_BINARY_PACKED` numbers that some bytes begin with.
+fn deltas(buf: Bytes, count: usize) -> Result<Vec<i64>> {
+    let number =
+        SchemaType::primitive_type_builder("", Type::INT64).with_repetition(Repetition::REQUIRED).build()?;
+    let column = Arc::new(ColumnDescriptor::new(Arc::new(number), 0, 0, "".into()));
+    let page = ParquetPage::DataPageV2 {
+        buf,
+        num_values: count as u32,
+        encoding: Encoding::DELTA_BINARY_PACKED,
+        num_nulls: 0,
+        num_rows: count as u32,
+        def_levels_byte_len: 0,
+        rep_levels_byte_len: 0,
+        is_compressed: false,
+        statistics: None,
+    };
+    let mut values = Vec::with_capacity(count);
+    ColumnReaderImpl::<Int64Type>::new(column, Box::new(One(Some(page)))).read_records(
+        count,
+        None,
+        None,
+        &mut values,
+    )?;
     Ok(values)
 }
 
@@ -228,37 +250,49 @@ pub(crate) enum Decoded {
 }
 
 impl Decoded {
-    /// Parses a decompressed page.
+    /// Decompresses and parses a page.
     pub fn new(column: &ColumnDescPtr, page: ParquetPage) -> Result<Self> {
+        let decompressed = |body: &[u8]| decompress(body, PAGE_BYTES_MAX).map_err(ParquetError::General);
         match page {
             ParquetPage::DictionaryPage { buf, num_values, .. } => {
-                Typed::plain(column, buf, num_values as usize).map(Self::Dictionary)
+                Typed::plain(column, decompressed(&buf)?, num_values as usize).map(Self::Dictionary)
             }
             ParquetPage::DataPageV2 {
-                ref buf, num_values, encoding, num_nulls, def_levels_byte_len, ..
+                buf,
+                num_values,
+                encoding,
+                num_nulls,
+                def_levels_byte_len,
+                is_compressed,
+                ..
             } => {
-                let cut = || ParquetError::General("truncated page".to_owned());
-                let rows = num_values as usize;
-                let levels = buf.get(..def_levels_byte_len as usize).ok_or_else(cut)?;
-                let present = (num_nulls > 0).then(|| bits(levels, rows));
+                let (rows, count) = (num_values as usize, num_values.saturating_sub(num_nulls) as usize);
+                let (levels, body) =
+                    buf.split_at_checked(def_levels_byte_len as usize).ok_or_else(truncated)?;
+                // A slice would pin the whole fetched buffer in memory.
+                let body = if is_compressed && !body.is_empty() {
+                    decompressed(body)?
+                } else {
+                    Bytes::copy_from_slice(body)
+                };
                 let values = match encoding {
                     Encoding::RLE_DICTIONARY | Encoding::PLAIN_DICTIONARY => {
-                        let body = &buf[def_levels_byte_len as usize..];
                         let width = u32::from(body.first().copied().unwrap_or(0)).min(32);
-                        // Copy, because an uncompressed page is a slice of the whole fetched buffer and would pin it in
-                        // memory.
-                        let runs = Bytes::copy_from_slice(body.get(1..).unwrap_or_default());
-                        PageValues::Codes { width, runs }
+                        PageValues::Codes { width, runs: body.slice(body.len().min(1)..) }
                     }
                     Encoding::BYTE_STREAM_SPLIT => {
-                        let count = num_values.saturating_sub(num_nulls) as usize;
-                        PageValues::Own(
-                            Typed::split(&buf[def_levels_byte_len as usize..], count).ok_or_else(cut)?,
-                        )
+                        PageValues::Own(Typed::split(&body, count).ok_or_else(truncated)?)
                     }
-                    _ => PageValues::Own(Typed::decoded(column, page)?),
+                    Encoding::PLAIN => PageValues::Own(Typed::plain(column, body, count)?),
+                    Encoding::DELTA_BINARY_PACKED => PageValues::Own(Typed::ints(deltas(body, count)?)),
+                    Encoding::DELTA_LENGTH_BYTE_ARRAY => PageValues::Own(Typed::after_lengths(body, count)?),
+                    other => {
+                        return Err(ParquetError::General(format!(
+                            "unexpected encoding {other} in a log block"
+                        )));
+                    }
                 };
-                Ok(Self::Page(Page { rows, present, values }))
+                Ok(Self::Page(Page { rows, present: (num_nulls > 0).then(|| bits(levels, rows)), values }))
             }
             ParquetPage::DataPage { .. } => {
                 Err(ParquetError::General("unexpected version 1 data page in a log block".to_owned()))

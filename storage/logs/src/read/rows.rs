@@ -357,6 +357,9 @@ impl LogRows {
                 return false;
             };
             let mut find = || {
+                if *kind == Kind::Text {
+                    return sought[n].is_in(values.text(i).unwrap_or_default());
+                }
                 if values.int(i).is_some_and(|stored| !sought[n].may_be_in_number(stored)) {
                     return false;
                 }

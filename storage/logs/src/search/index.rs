@@ -135,11 +135,6 @@ impl TemplateIndex {
         &self.text
     }
 
-    /// Approximate memory usage in bytes of the index of some templates. They share most literals, so it is mostly its lists.
-    pub fn memory(templates: &[Template]) -> usize {
-        templates.iter().map(|template| template.line.pieces_max() * 2 * size_of::<u32>()).sum()
-    }
-
     /// Returns the templates with a literal that contains the search string. May yield duplicates.
     pub fn with_text<'a>(&'a self, finder: &'a TextFinder) -> impl Iterator<Item = u32> + 'a {
         let (mut from, length) = (0, finder.len());

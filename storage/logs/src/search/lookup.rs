@@ -1,4 +1,4 @@
-//! Looks up all tokens of a search in the sidecar's hash table together, in at most two round trips.
+//! Looks up all tokens of a search in the sidecar's hash table together, in one round trip.
 
 use std::{collections::HashMap, ops::Range};
 
@@ -10,18 +10,16 @@ use crate::{
     read::LogBlockReader,
 };
 
-/// What is read for a token: a chunk with its bucket, and one with its entries.
-const TOKEN_BYTES: u64 = 2 * CHUNK_BYTES as u64;
 /// About what a search reads for each row of a group that the hash table has not ruled out.
 const ROW_BYTES: usize = 16;
 /// A search of this many rows always uses the hash table, which later searches find in the cache.
 const ROWS_MANY: usize = 16 * GROUP_ROWS;
 
 impl LogBlockReader {
-    /// Returns a reader for searches in the `matching` streams and an inclusive range of nanoseconds. It skips the hash table, which
+    /// Returns a reader for searches in some streams and an inclusive range of nanoseconds. It skips the hash table, which
     /// all places share, if that would cost more than their row groups.
-    pub fn for_streams(&self, matching: &[bool], range: (i64, i64)) -> Self {
-        let is_wanted = |run: &Run| matching.get(run.stream as usize) == Some(&true);
+    pub fn for_streams(&self, is_read: impl Fn(u32) -> bool, range: (i64, i64)) -> Self {
+        let is_wanted = |run: &Run| is_read(run.stream);
         let mut rows = 0;
         for group in self.groups_within(range).into_iter().map(|group| &self.groups()[group]) {
             if rows < ROWS_MANY && group.runs.iter().any(is_wanted) {
@@ -64,7 +62,7 @@ impl<'a> Lookup<'a> {
         let mut lookup = Self { block, stats, fetched: HashMap::new(), missing: Vec::new() };
         loop {
             let found = search(&mut lookup);
-            let bytes = block.objects.size(INDEX)?.min(lookup.missing.len() as u64 * TOKEN_BYTES);
+            let bytes = block.objects.size(INDEX)?.min(lookup.missing.len() as u64 * CHUNK_BYTES as u64);
             if lookup.missing.is_empty() || bytes > block.lookup_bytes_max {
                 return Ok(found);
             }
@@ -79,9 +77,9 @@ impl<'a> Lookup<'a> {
     pub fn pages_of(&mut self, hash: u32) -> PageSet {
         let (tokens, mut pages) =
             (&self.block.opened.outline.tokens, PageSet::none(self.block.groups().len()));
-        let Some(bucket) = tokens.bucket(hash) else { return pages };
-        let read = |range| self.block.objects.cached(INDEX, range, self.stats);
-        let cached = || Some(tokens.groups(hash, &read(tokens.entries(&read(bucket.clone())?)?)?));
+        let bucket = tokens.bucket(hash);
+        let cached =
+            || Some(tokens.groups(hash, &self.block.objects.cached(INDEX, bucket.clone(), self.stats)?));
         let Some(groups) = self.fetched.get(&hash).cloned().or_else(cached) else {
             self.missing.push((hash, bucket));
             return PageSet::all(self.block.groups().len());
@@ -104,11 +102,7 @@ impl<'a> Lookup<'a> {
         let (tokens, bad) = (&opened.outline.tokens, || objects.nonsense(INDEX, "truncated hash table"));
         let (hashes, buckets): (Vec<_>, Vec<_>) = self.missing.drain(..).unzip();
         let read = objects.ranges(INDEX, &opened.sums, &buckets, Keep::Everywhere, self.stats).await?;
-        let entries: Option<Vec<_>> =
-            buckets.into_iter().map(|bucket| tokens.entries(&read.get(bucket)?)).collect();
-        let entries = entries.ok_or_else(bad)?;
-        let read = objects.ranges(INDEX, &opened.sums, &entries, Keep::Everywhere, self.stats).await?;
-        for (hash, entries) in hashes.into_iter().zip(entries) {
+        for (hash, entries) in hashes.into_iter().zip(buckets) {
             self.fetched.insert(hash, tokens.groups(hash, &read.get(entries).ok_or_else(bad)?));
         }
         Ok(())

@@ -7,6 +7,9 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use crate::value::{addresses_with, hex, int, uuid};
 
+/// Up to this length, starting a regular expression takes longer than comparing at each first letter.
+const SHORT_BYTES_MAX: usize = 64;
+
 /// A compiled search string.
 #[derive(Clone, Debug)]
 pub(crate) struct TextFinder {
@@ -38,6 +41,14 @@ impl TextFinder {
     pub fn find(&self, within: &[u8]) -> Option<usize> {
         match &self.find {
             Find::Exactly(finder) => finder.find(within),
+            Find::InAnyCase(_)
+                if within.len() <= SHORT_BYTES_MAX
+                    && let Some(first) = self.text.bytes().next() =>
+            {
+                let mut starts =
+                    memchr::memchr2_iter(first.to_ascii_lowercase(), first.to_ascii_uppercase(), within);
+                starts.find(|&at| self.is(within.get(at..at + self.len())))
+            }
             Find::InAnyCase(regex) => regex.find(within).map(|found| found.start()),
         }
     }

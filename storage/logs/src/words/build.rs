@@ -68,6 +68,7 @@ pub(crate) fn build(lines: &[(u32, &str)], encoder: &mut ColumnEncoder) -> Resul
                 }
                 classes.entry(class).or_default().push(row);
             }
+            Term::Escape(class) => classes.entry(class).or_default().push(row),
         });
     }
 
@@ -81,16 +82,16 @@ pub(crate) fn build(lines: &[(u32, &str)], encoder: &mut ColumnEncoder) -> Resul
     }
     let buckets = buckets(keys);
     let mut frames = Frames::new(vocabulary, encoder)?;
-    frames.push(&covered)?;
-    frames.push(&unlisted)?;
+    frames.push_rows(&covered)?;
+    frames.push_rows(&unlisted)?;
     frames.cut()?;
-    classes.iter().try_for_each(|(_, rows)| frames.push(rows))?;
+    classes.iter().try_for_each(|(_, rows)| frames.push_rows(rows))?;
     for bucket in &buckets {
         frames.cut()?;
         frames.push(bucket)?;
     }
     frames.cut()?;
-    words.iter().try_for_each(|(_, rows)| frames.push(rows))?;
+    words.iter().try_for_each(|(_, rows)| frames.push_rows(rows))?;
     let (frames, bytes) = frames.finish()?;
     let index = WordIndex {
         rows: lines.len() as u32,

@@ -55,8 +55,23 @@ impl<'a> Frames<'a> {
     }
 
     pub fn push(&mut self, list: &List) -> Result<()> {
-        varint::put(&mut self.open, list.gaps.len() as u64);
-        self.open.extend_from_slice(&list.gaps);
+        self.put(&list.gaps, false)
+    }
+
+    /// Like [`Self::push`], but as a bitmap if that is smaller.
+    pub fn push_rows(&mut self, rows: &List) -> Result<()> {
+        let length = rows.next.div_ceil(8) as usize;
+        if rows.gaps.len() <= length {
+            return self.push(rows);
+        }
+        let mut bits = vec![0; length];
+        set_bits(&rows.gaps, &mut bits);
+        self.put(&bits, true)
+    }
+
+    fn put(&mut self, list: &[u8], is_bitmap: bool) -> Result<()> {
+        varint::put(&mut self.open, (list.len() as u64) << 1 | u64::from(is_bitmap));
+        self.open.extend_from_slice(list);
         self.lists += 1;
         if self.open.len() < FRAME_BYTES { Ok(()) } else { self.cut() }
     }
@@ -88,16 +103,41 @@ fn numbers(mut gaps: &[u8]) -> impl Iterator<Item = u32> {
     })
 }
 
+/// Returns `None` if a number does not fit.
+fn set_bits(gaps: &[u8], bits: &mut [u8]) -> Option<()> {
+    numbers(gaps).try_for_each(|row| bits.get_mut(row as usize / 8).map(|bits| *bits |= 1 << (row % 8)))
+}
+
+/// A list in a frame.
+enum Stored<'a> {
+    Gaps(&'a [u8]),
+    Bitmap(&'a [u8]),
+}
+
+impl Stored<'_> {
+    /// Returns `None` if a number does not fit.
+    fn add_to(self, bits: &mut [u8]) -> Option<()> {
+        match self {
+            Self::Gaps(gaps) => set_bits(gaps, bits),
+            Self::Bitmap(own) => {
+                bits.get_mut(..own.len())?.iter_mut().zip(own).for_each(|(bits, own)| *bits |= own);
+                Some(())
+            }
+        }
+    }
+}
+
 /// Removes a frame's next list. Returns `None` if it is truncated.
-fn next_list<'a>(frame: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = varint::count(frame, 1)?;
-    frame.split_off(..length)
+fn next_list<'a>(frame: &mut &'a [u8]) -> Option<Stored<'a>> {
+    let header = varint::get(frame)?;
+    let bytes = frame.split_off(..usize::try_from(header >> 1).ok()?)?;
+    Some(if header & 1 == 0 { Stored::Gaps(bytes) } else { Stored::Bitmap(bytes) })
 }
 
 /// Decodes a frame's content. Used as a fuzz target.
 pub(crate) fn walk_frame(mut frame: &[u8]) -> Option<()> {
     while !frame.is_empty() {
-        numbers(next_list(&mut frame)?).for_each(drop);
+        next_list(&mut frame)?.add_to(&mut [0; GROUP_ROWS / 8]);
     }
     Some(())
 }
@@ -123,18 +163,15 @@ impl Reader<'_> {
     /// The union of some lists of rows, whose numbers must ascend.
     pub async fn rows(&self, lists: &[u32]) -> Result<RoaringBitmap> {
         let mut bits = vec![0u8; GROUP_ROWS / 8];
-        let set = |gaps: &[u8]| {
-            numbers(gaps)
-                .try_for_each(|row| bits.get_mut(row as usize / 8).map(|bits| *bits |= 1 << (row % 8)))
-        };
-        self.lists(lists, set).await?;
+        self.lists(lists, |list| list.add_to(&mut bits)).await?;
         Ok(RoaringBitmap::from_lsb0_bytes(0, &bits))
     }
 
     /// The numbers of a list that are in a range.
     pub async fn within(&self, list: u32, range: Range<u32>) -> Result<Vec<u32>> {
         let mut found = Vec::new();
-        let find = |gaps: &[u8]| {
+        let find = |list: Stored<'_>| {
+            let Stored::Gaps(gaps) = list else { return None };
             found.extend(numbers(gaps).skip_while(|n| *n < range.start).take_while(|n| range.contains(n)));
             Some(())
         };
@@ -143,7 +180,11 @@ impl Reader<'_> {
     }
 
     /// `read` returns `None` for an invalid list.
-    async fn lists(&self, lists: &[u32], mut read: impl FnMut(&[u8]) -> Option<()> + Send) -> Result<()> {
+    async fn lists(
+        &self,
+        lists: &[u32],
+        mut read: impl FnMut(Stored<'_>) -> Option<()> + Send,
+    ) -> Result<()> {
         let ends = &self.index.frames;
         let mut frames =
             Vec::from_iter(lists.iter().map(|list| ends.partition_point(|end| end.lists <= *list)));

@@ -19,7 +19,7 @@ use crate::{
     tokens::{address_middles, of_word},
 };
 
-/// A string is looked up by this many of its keys, and as many of its words.
+/// A string is looked up by this many of its keys, and as many of its escapes and words.
 const TERMS_MAX: usize = 4;
 
 /// The covered rows of a row group, and those of them that satisfy a search.
@@ -50,6 +50,7 @@ fn first_rows(count: u32) -> RoaringBitmap {
 pub(crate) struct WordQuery {
     /// The most selective first.
     keys: Vec<Key>,
+    escapes: Vec<Class>,
     /// Searches of the vocabulary, the longest first.
     words: Vec<TextFinder>,
     /// Whether the string is just a word, so that every line with a matching word contains it.
@@ -64,12 +65,13 @@ struct Key {
 
 impl WordQuery {
     pub fn new(text: &str, ignores_case: bool) -> Self {
-        let (bytes, mut words) = (text.as_bytes(), Vec::new());
+        let (bytes, mut words, mut escapes) = (text.as_bytes(), Vec::new(), Vec::new());
         let mut keys = Vec::from_iter(
             address_middles(bytes).map(|it| (it.len(), Key { hash: of_word(it), class: Class::ADDRESS })),
         );
         each_term(bytes, &mut Masks::default(), |term| match term {
             Term::Word(at) => words.push(at),
+            Term::Escape(class) => escapes.extend((escapes.len() < TERMS_MAX).then_some(class)),
             Term::Id(at, mut class) => {
                 let length = at.len().min(LONG_ID);
                 if at.start > 0 && at.end < bytes.len() {
@@ -89,7 +91,7 @@ impl WordQuery {
             let word = [border(at.start > 0), &text[at.clone()], border(at.end < text.len())].concat();
             TextFinder::new(&word, ignores_case)
         });
-        Self { keys, words: words.collect(), is_word }
+        Self { keys, escapes, words: words.collect(), is_word }
     }
 
     /// Whether it looks for an id, which few row groups have.
@@ -109,6 +111,18 @@ impl WordQuery {
             }
             if let Some(rows) = reader.with_key(key).await? {
                 possible &= rows;
+            }
+        }
+        for escape in &self.escapes {
+            match reader
+                .index
+                .classes
+                .iter()
+                .position(|class| class == escape)
+                .filter(|_| !possible.is_empty())
+            {
+                Some(at) => possible &= reader.rows(&[CLASSES + at as u32]).await?,
+                None => possible.clear(),
             }
         }
         let (mut sure, mut lists) = (RoaringBitmap::new(), Vec::new());

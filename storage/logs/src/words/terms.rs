@@ -22,12 +22,13 @@ const HEX_LETTER: u8 = 2;
 const LETTER: u8 = 4;
 const UNDERSCORE: u8 = 8;
 const NOT_ASCII: u8 = 16;
+const ESCAPE: u8 = 32;
 
-/// The ids of one length that have the same kinds of characters.
+/// The ids of one length that have the same kinds of characters, or one escape sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Class {
     pub characters: u8,
-    /// [`LONG_ID`] stands for all long ids, except those that are [`Self::WITHOUT_KEYS`].
+    /// [`LONG_ID`] stands for all long ids, except those that are [`Self::WITHOUT_KEYS`]. An escape has its character here, in lowercase.
     pub length: u8,
 }
 
@@ -45,11 +46,12 @@ impl Class {
 }
 
 pub(super) enum Term {
-    /// A run of letters, `_` and non-ASCII characters, unless it may be a part of a hexadecimal number. Also a backslash with the
-    /// character after it, because a search for a value includes its escaped forms.
+    /// A run of letters, `_` and non-ASCII characters, unless it may be a part of a hexadecimal number.
     Word(Range<usize>),
     /// A run of ASCII letters, digits and `_` that has a digit.
     Id(Range<usize>, Class),
+    /// A backslash with the character after it, because a search for a value includes its escaped forms.
+    Escape(Class),
 }
 
 #[inline]
@@ -85,9 +87,11 @@ pub(super) fn each_term(text: &[u8], masks: &mut Masks, mut each: impl FnMut(Ter
             each(id);
         }
     }
-    let escapes =
-        memchr::memchr_iter(b'\\', text).filter(|at| text.get(at + 1).is_some_and(u8::is_ascii_graphic));
-    escapes.for_each(|at| each(Term::Word(at..at + 2)));
+    for escaped in
+        memchr::memchr_iter(b'\\', text).filter_map(|at| text.get(at + 1)).filter(|b| b.is_ascii_graphic())
+    {
+        each(Term::Escape(Class { characters: ESCAPE, length: escaped.to_ascii_lowercase() }));
+    }
 }
 
 /// The parts of a range between the bytes that separate them.

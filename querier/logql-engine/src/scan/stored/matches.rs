@@ -2,7 +2,7 @@
 
 use sextant_storage_logs::{Deleted, Run};
 
-use super::{Runs, Stored};
+use super::Stored;
 use crate::{LogError, scan::PartialVisitor};
 
 /// The rows of a shorter run are looked up, since counting a range passes over the bitmap from its start.
@@ -12,12 +12,12 @@ impl Stored {
     /// Passes the numbers of matching lines to a visitor, if that is sufficient. Returns whether it was.
     pub(super) async fn count_matches(
         &self,
-        wanted: &Runs<'_>,
+        wanted: &[Run],
         visitor: &mut impl PartialVisitor,
     ) -> Result<bool, LogError> {
         let is_enough = self.block.has_word_index(self.group)
             && visitor.takes_matches()
-            && wanted.iter().all(|(run, _)| self.block.deleted(run) == Deleted::Nothing);
+            && wanted.iter().all(|run| self.block.deleted(run) == Deleted::Nothing);
         let Some(candidates) = self.candidates().filter(|c| is_enough && c.tell_all()) else {
             return Ok(false);
         };
@@ -28,21 +28,21 @@ impl Stored {
             true => run.span().filter(|row| found.contains(*row)).count() as u64,
             false => found.range_cardinality(run.span()),
         };
-        let counted = wanted.iter().map(|own| (own, count(own.0)));
+        let counted = wanted.iter().map(|run| (run, count(run)));
         let counted = Vec::from_iter(counted.filter(|(_, rows)| *rows > 0));
-        let divided = counted.iter().filter(|((run, _), _)| visitor.needs_times(run, range));
-        let divided = Vec::from_iter(divided.map(|(own, _)| (*own).clone()));
+        let divided = counted.iter().filter(|(run, _)| visitor.needs_times(run, range));
+        let divided = Vec::from_iter(divided.map(|(run, _)| **run));
         let times = self.times(&divided).await?;
-        for ((run, labels), rows) in counted {
+        for (run, rows) in counted {
             let counts = match &times {
                 Some(times) if visitor.needs_times(run, range) => {
                     let times = found.range(run.span()).map(|row| times.timestamp(row as usize));
                     let times = times.filter(|t| self.of.covers(*t));
-                    times.map(|t| Run { rows: 1, min_ns: t, max_ns: t, ..**run }).collect()
+                    times.map(|t| Run { rows: 1, min_ns: t, max_ns: t, ..*run }).collect()
                 }
-                _ => vec![Run { rows: rows as u32, ..**run }],
+                _ => vec![Run { rows: rows as u32, ..*run }],
             };
-            visitor.matches(labels, &counts)?;
+            visitor.matches(&*self.labels(run)?, &counts)?;
             self.of.count_stored(rows, run.bytes, 0);
         }
         Ok(true)

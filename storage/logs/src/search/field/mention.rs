@@ -104,9 +104,9 @@ impl Mentions {
             Some(search) => Some(block.candidates(search, stats).await?),
             None => None,
         };
-        let streams = block.streams().iter();
+        let streams = block.streams()?.into_iter();
         let matches = Vec::from_iter(
-            streams.map(|s| s.labels.iter().any(|(name, value)| (mention.accepts)(name, value))),
+            streams.map(|labels| labels.iter().any(|(name, value)| (mention.accepts)(name, value))),
         );
         let of_streams = block.groups().iter().map(|group| {
             group.runs.iter().filter(|run| matches[run.stream as usize]).map(|run| run.span()).collect()
