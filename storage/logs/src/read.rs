@@ -498,9 +498,10 @@ impl LogBlockReader {
             let all = self.opened.templates.iter().enumerate().zip(seen).filter(|(_, seen)| *seen);
             for ((i, template), _) in all {
                 if !template.line.is_valid() {
-                    return Err(self
-                        .objects
-                        .nonsense(names::TEMPLATES, "template is not a valid format string"));
+                    return Err(self.objects.nonsense(
+                        opened::summary_or(&self.objects, names::TEMPLATES),
+                        "template is not a valid format string",
+                    ));
                 }
                 has_times |= match is_cut_by_line {
                     true => self.mark_all(template, &mut used),

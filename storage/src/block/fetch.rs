@@ -412,7 +412,7 @@ impl Objects {
     }
 
     /// Verifies and caches the chunks from number `first` on.
-    pub fn verify_and_keep(
+    fn verify_and_keep(
         &self,
         name: &'static str,
         expected: &[u32],

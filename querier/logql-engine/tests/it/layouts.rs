@@ -132,7 +132,7 @@ async fn a_namespace_opens_one_of_the_blocks_of_its_window() {
     let mut rng = StdRng::seed_from_u64(1);
     let flushes = Vec::from_iter((0..4).map(|_| flush(&mut rng)));
     let source = source(&Vec::from_iter(flushes.iter().map(Vec::as_slice)), &[], false).await;
-    merge(&source, 0..4, LAYOUT, 16 << 10).await;
+    merge(&source, 0..4, LAYOUT, 12 << 10).await;
     let (all, mut requests) = (distinct(flushes.concat()), Vec::new());
     for selector in [r#"{pod="p1"}"#, r#"{cluster="c2", namespace="n0"}"#] {
         let view = cold(&source).await;

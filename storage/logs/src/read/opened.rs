@@ -65,6 +65,11 @@ pub(super) struct Parts {
     pub templates: Bytes,
 }
 
+/// The object that has a part of the summary. Before format 4, that is `older`.
+pub(super) fn summary_or(objects: &Objects, older: &'static str) -> &'static str {
+    if objects.has(names::SUMMARY) { names::SUMMARY } else { older }
+}
+
 async fn parts_of_summary(objects: &Objects, stats: &ReadStats) -> Result<Parts> {
     let index = Some(0..objects.size(names::INDEX)?).filter(|all| all.end <= SMALL_INDEX_BYTES);
     let _held = objects.start(names::INDEX, index.as_slice(), stats);
@@ -83,12 +88,13 @@ impl OpenedLines {
         if let Some(opened) = objects.cache().parsed::<Self>(&key) {
             return Ok(opened);
         }
-        let (source, Parts { sums, footer: lines, layout, sidecar, labels, templates }) =
+        let Parts { sums, footer: lines, layout, sidecar, labels, templates } =
             match objects.has(names::SUMMARY) {
-                true => (names::SUMMARY, parts_of_summary(objects, stats).await?),
-                false => (names::INDEX, Box::pin(v3::parts(objects, stats)).await?),
+                true => parts_of_summary(objects, stats).await?,
+                false => Box::pin(v3::parts(objects, stats)).await?,
             };
-        let malformed = |part: &str| objects.nonsense(source, format!("malformed {part}"));
+        let malformed =
+            |part: &str| objects.nonsense(summary_or(objects, names::INDEX), format!("malformed {part}"));
         let (outline, runs) = sidecar.decode().ok_or_else(|| malformed("sidecar sections"))?;
         let labels = LabelColumns::decode(&labels).ok_or_else(|| malformed("labels of streams"))?;
         let templates = BlockTemplates::decode(&templates).filter(|all| all.len() == outline.templates.len());

@@ -15,7 +15,10 @@ use sextant_model::{Labels, Matcher};
 use sextant_storage::{CacheKey, Objects, Result, StorageError, matchers_number, names};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::{LogBlockReader, opened::OpenedLines};
+use super::{
+    LogBlockReader,
+    opened::{OpenedLines, summary_or},
+};
 use crate::sidecar::GroupRuns;
 
 /// The selected streams are numbered in the order of their IDs.
@@ -68,7 +71,7 @@ fn label_memory(all: &[Labels]) -> usize {
 }
 
 fn bad_labels(objects: &Objects) -> StorageError {
-    objects.nonsense(names::SUMMARY, "malformed labels of streams")
+    objects.nonsense(summary_or(objects, names::STREAMS), "malformed labels of streams")
 }
 
 impl Streams {
@@ -92,8 +95,9 @@ impl Streams {
         if !all.ids.is_empty() {
             let runs = opened.runs.of_streams(&all.ids, opened.labels.streams());
             let runs = runs.filter(|(groups, _)| opened.outline.fits(groups));
-            (all.groups, all.minutes) =
-                runs.ok_or_else(|| objects.nonsense(names::INDEX, "malformed runs of streams"))?;
+            (all.groups, all.minutes) = runs.ok_or_else(|| {
+                objects.nonsense(summary_or(objects, names::INDEX), "malformed runs of streams")
+            })?;
         }
         all.memory = all.ids.capacity() * size_of::<u32>()
             + all.groups.iter().map(|group| size_of_val(group) + size_of_val(&group.runs[..])).sum::<usize>()
