@@ -140,12 +140,22 @@ impl LogBlockReader {
         earlier: &'a Self,
         others: &[usize],
     ) -> Result<Vec<(&'a Run, usize, &'a Run)>> {
-        let own = runs.iter().map(|run| Ok((self.labels(run.stream)?, run)));
+        // Labels cost more than times, and consecutive blocks overlap only at their edges.
+        let meets = |run: &Run, (min_ns, max_ns): (i64, i64)| run.min_ns <= max_ns && min_ns <= run.max_ns;
+        let hull = |all: (i64, i64), own: (i64, i64)| (all.0.min(own.0), all.1.max(own.1));
+        let theirs =
+            others.iter().map(|group| &earlier.groups()[*group]).map(|group| (group.min_ns, group.max_ns));
+        let Some(theirs) = theirs.reduce(hull) else { return Ok(Vec::new()) };
+        let runs = runs.iter().filter(|run| meets(run, theirs));
+        let Some(times) = runs.clone().map(|run| (run.min_ns, run.max_ns)).reduce(hull) else {
+            return Ok(Vec::new());
+        };
+        let own = runs.map(|run| Ok((self.labels(run.stream)?, run)));
         let (own, mut pairs): (HashMap<&Labels, &Run>, _) = (own.collect::<Result<_>>()?, Vec::new());
         for &group in others {
-            for other in &earlier.groups()[group].runs {
+            for other in earlier.groups()[group].runs.iter().filter(|other| meets(other, times)) {
                 let run = own.get(earlier.labels(other.stream)?);
-                let run = run.filter(|run| run.min_ns <= other.max_ns && other.min_ns <= run.max_ns);
+                let run = run.filter(|run| meets(run, (other.min_ns, other.max_ns)));
                 pairs.extend(run.map(|run| (*run, group, other)));
             }
         }
