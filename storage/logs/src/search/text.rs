@@ -3,54 +3,55 @@
 use std::ops::Range;
 
 use memchr::memmem::Finder;
-use regex::bytes::{Regex, RegexBuilder};
 
 use crate::value::{addresses_with, hex, int, uuid};
 
-/// Up to this length, starting a regular expression takes longer than comparing at each first letter.
-const SHORT_BYTES_MAX: usize = 64;
+/// A search in any case lowers this many bytes at a time, and looks for the string's first bytes in them. A regular expression takes longer to
+/// start than this takes for a line.
+const WINDOW_BYTES: usize = 512;
+const HEAD_BYTES_MAX: usize = 32;
 
 /// A compiled search string.
 #[derive(Clone, Debug)]
 pub(crate) struct TextFinder {
     text: String,
-    find: Find,
-}
-
-#[derive(Clone, Debug)]
-enum Find {
-    Exactly(Box<Finder<'static>>),
-    InAnyCase(Regex),
+    /// With `ignores_case`, it finds the start of the string in lower case.
+    finder: Box<Finder<'static>>,
+    ignores_case: bool,
 }
 
 impl TextFinder {
     /// With `ignores_case`, ASCII letters match case-insensitively.
     pub fn new(text: &str, ignores_case: bool) -> Self {
-        let exactly = || Find::Exactly(Box::new(Finder::new(text).into_owned()));
-        let in_any_case = || {
-            // With Unicode disabled, only ASCII letters are case-folded.
-            let mut builder = RegexBuilder::new(&regex::escape(text));
-            builder.case_insensitive(true).unicode(false).build().ok().map(Find::InAnyCase)
+        let ignores_case = ignores_case && text.bytes().any(|b| b.is_ascii_alphabetic());
+        let sought = match ignores_case {
+            true => text.as_bytes()[..text.len().min(HEAD_BYTES_MAX)].to_ascii_lowercase(),
+            false => text.as_bytes().to_vec(),
         };
-        let find = if ignores_case { in_any_case() } else { None };
-        Self { text: text.to_owned(), find: find.unwrap_or_else(exactly) }
+        Self { text: text.to_owned(), finder: Box::new(Finder::new(&sought).into_owned()), ignores_case }
     }
 
     /// Returns the offset of the first match.
     #[inline]
     pub fn find(&self, within: &[u8]) -> Option<usize> {
-        match &self.find {
-            Find::Exactly(finder) => finder.find(within),
-            Find::InAnyCase(_)
-                if within.len() <= SHORT_BYTES_MAX
-                    && let Some(first) = self.text.bytes().next() =>
-            {
-                let mut starts =
-                    memchr::memchr2_iter(first.to_ascii_lowercase(), first.to_ascii_uppercase(), within);
-                starts.find(|&at| self.is(within.get(at..at + self.len())))
+        if self.ignores_case { self.find_in_any_case(within) } else { self.finder.find(within) }
+    }
+
+    fn find_in_any_case(&self, within: &[u8]) -> Option<usize> {
+        let (mut buffer, mut start) = ([0; WINDOW_BYTES], 0);
+        while start + self.len() <= within.len() {
+            let window = &mut buffer[..WINDOW_BYTES.min(within.len() - start)];
+            window.iter_mut().zip(&within[start..]).for_each(|(lower, b)| *lower = b.to_ascii_lowercase());
+            let mut from = 0;
+            while let Some(at) = self.finder.find(&window[from..]).map(|at| from + at) {
+                if self.is(within.get(start + at..start + at + self.len())) {
+                    return Some(start + at);
+                }
+                from = at + 1;
             }
-            Find::InAnyCase(regex) => regex.find(within).map(|found| found.start()),
+            start += window.len() + 1 - self.finder.needle().len();
         }
+        None
     }
 
     /// Length of the search string in bytes.
@@ -59,10 +60,10 @@ impl TextFinder {
     }
 
     fn is(&self, part: Option<&[u8]>) -> bool {
-        match &self.find {
-            Find::Exactly(_) => part == Some(self.text.as_bytes()),
-            Find::InAnyCase(_) => part.is_some_and(|p| p.eq_ignore_ascii_case(self.text.as_bytes())),
-        }
+        let text = self.text.as_bytes();
+        part.is_some_and(
+            |part| if self.ignores_case { part.eq_ignore_ascii_case(text) } else { part == text },
+        )
     }
 }
 
@@ -222,6 +223,19 @@ mod tests {
             }
         }
         assert!(!has("81212786", 81_212_787) && !has("2127", 81_213_786));
+    }
+
+    #[test]
+    fn a_string_in_any_case_is_found_at_every_offset() {
+        let long = "Ab".repeat(WINDOW_BYTES) + "É";
+        for text in ["x", "TimeOut É", &long[long.len() - 2 * HEAD_BYTES_MAX..], &long] {
+            let finder = TextFinder::new(text, true);
+            for before in (0..3).chain(WINDOW_BYTES - 80..WINDOW_BYTES + 3) {
+                let line = "aB".repeat(before)[before..].to_owned() + &text.to_ascii_uppercase();
+                assert_eq!(finder.find(line.as_bytes()), Some(before), "{text} after {before}");
+                assert_eq!(finder.find(&line.as_bytes()[..line.len() - 1]), None);
+            }
+        }
     }
 
     #[test]
