@@ -3,11 +3,13 @@
 //! Lines are equivalent if they have the same template and agree in every value and stream label that the pipeline
 //! reads.
 
+use std::borrow::Cow;
+
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use sextant_logql_eval::SeriesSlot;
 use sextant_logql_pipeline::Pipeline;
-use sextant_model::{Labels, LinePart};
+use sextant_model::{Holds, Labels, LinePart};
 use sextant_storage::BlockId;
 use sextant_storage_logs::{
     LogRows, MetadataBuf, PartialLines, RowKey, TemplateMetadata, WantedName, WantedParts, WantedValues,
@@ -297,7 +299,12 @@ pub(crate) fn wanted(
     line: &[LinePart<'_>],
     metadata: &TemplateMetadata<'_>,
 ) -> Option<WantedParts> {
-    let looks = pipeline.looks_at(line)?;
+    let mut line = Cow::Borrowed(line);
+    if pipeline.is_apart() {
+        // To SQL, `007` is no JSON.
+        metadata.padded.iter().for_each(|at| line.to_mut()[*at] = LinePart::Value(Holds::Name));
+    }
+    let looks = pipeline.looks_at(&line)?;
     // The names of additional metadata are only known per row.
     if metadata.has_more && pipeline.needs_metadata(&|_| false) {
         return None;

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, sync::Arc};
 
 use sextant_logql::Stage;
-use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions, SearchTerm};
+use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions, SearchTerm, is_json_label};
 use sextant_model::{MatchOp, Matcher};
 use sextant_storage_logs::{FieldSearch, FieldSource};
 
@@ -88,7 +88,11 @@ pub(crate) fn spellings(text: &str) -> Vec<String> {
 
 /// Returns where `parsers` get the label `name` from.
 fn source(parsers: &[Stage], name: &str) -> FieldSource {
-    let options = PipelineOptions { unwrap: None, labels: LabelUse::Only(vec![name.to_owned()]) };
+    let labels = match is_json_label(name) {
+        true => LabelUse::Apart { stream: Vec::new(), metadata: vec![name.to_owned()] },
+        false => LabelUse::Only(vec![name.to_owned()]),
+    };
+    let options = PipelineOptions { unwrap: None, labels };
     match Pipeline::without_text(parsers, options) {
         Ok(pipeline) if !pipeline.needs_text() => FieldSource::Metadata,
         Ok(pipeline) if pipeline.looks_at(&[]).is_some() => {

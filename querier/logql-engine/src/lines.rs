@@ -18,7 +18,7 @@ use sextant_logql_pipeline::{LabelUse, Pipeline, PipelineOptions, Worker};
 use sextant_model::Labels;
 use sextant_promql_eval::MemoryCharge;
 use sextant_storage::{ReadOrder, ReadPlan};
-use sextant_storage_logs::{LogNeeds, Run};
+use sextant_storage_logs::{AnyText, LogNeeds, Run};
 
 use crate::{
     LogError, LogView,
@@ -136,13 +136,15 @@ impl LogView {
     /// Finds the units that may hold the lines of a log query. [`LinePages`] applies the interval between lines.
     #[compile_once]
     pub async fn scan_lines(&self, expr: &LogExpr, options: &LinesOptions) -> Result<LineScan, LogError> {
-        self.line_scan(expr, options, LabelUse::All).await
+        self.line_scan(expr, &[], options, LabelUse::All).await
     }
 
-    /// With [`LabelUse::Apart`], the found lines have their stream's labels and their metadata as they are stored.
+    /// With [`LabelUse::Apart`], the found lines have their stream's labels and their metadata as they are stored. Every line that the
+    /// stages keep must satisfy the `hints`.
     pub(crate) async fn line_scan(
         &self,
         expr: &LogExpr,
+        hints: &[AnyText],
         options: &LinesOptions,
         labels: LabelUse,
     ) -> Result<LineScan, LogError> {
@@ -154,7 +156,7 @@ impl LogView {
         let scan = Scan {
             filters: Self::compiling(&memory, || Pipeline::new(&rest, all))??.take_filters(),
             first: (!rest.iter().any(may_drop)).then_some((options.limit, options.direction)),
-            contains: required.texts,
+            contains: [&required.texts[..], hints].concat(),
             fields: required_fields(&expr.stages),
             ..Scan::new(expr.matchers.clone(), (options.start_ns, options.end_ns.saturating_sub(1)))
         };

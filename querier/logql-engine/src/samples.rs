@@ -15,7 +15,9 @@ use sextant_logql_eval::{Accumulator, Leaf, SeriesSlot};
 use sextant_logql_pipeline::{Pipeline, PipelineOptions, Worker};
 use sextant_model::Labels;
 use sextant_storage::{ReadOrder, ReadPlan};
-use sextant_storage_logs::{LogBlockReader, LogCandidates, LogNeeds, LogRows, LogValues, PartialLines, Run};
+use sextant_storage_logs::{
+    AnyText, LogBlockReader, LogCandidates, LogNeeds, LogRows, LogValues, PartialLines, Run,
+};
 
 use self::needs::{Compiled, only_compares_text};
 use crate::{
@@ -41,10 +43,15 @@ pub struct SampleScan {
 impl LogView {
     /// The scan of a metric query's leaf. Nothing is read yet.
     pub fn scan_samples(&self, leaf: &Leaf) -> Result<SampleScan, LogError> {
-        Self::compiling(self.results(), || self.sample_scan(leaf))?
+        self.scan_samples_with(leaf, &[])
     }
 
-    fn sample_scan(&self, leaf: &Leaf) -> Result<SampleScan, LogError> {
+    /// Lines that do not satisfy all `hints` may be skipped.
+    pub(crate) fn scan_samples_with(&self, leaf: &Leaf, hints: &[AnyText]) -> Result<SampleScan, LogError> {
+        Self::compiling(self.results(), || self.sample_scan(leaf, hints))?
+    }
+
+    fn sample_scan(&self, leaf: &Leaf, hints: &[AnyText]) -> Result<SampleScan, LogError> {
         let options = PipelineOptions { unwrap: leaf.unwrap.as_ref(), labels: leaf.labels.clone() };
         let required = Required::new(&leaf.log.stages);
         let mut left = Pipeline::without_text(&required.rest(&leaf.log.stages), options.clone())?;
@@ -56,7 +63,7 @@ impl LogView {
             (Pipeline::without_text(&leaf.log.stages, options)?, is_less.then_some(left))
         };
         let scan = Scan {
-            contains: required.texts,
+            contains: [&required.texts[..], hints].concat(),
             fields: required_fields(&leaf.log.stages),
             text: leaf.needs_text || pipeline.needs_text(),
             filters,
@@ -479,7 +486,9 @@ impl Adding<'_> {
 
     /// Whether the query reads the text or metadata of a stream's lines.
     fn needs_more(&self, labels: &Labels) -> bool {
-        self.leaf.needs_text || self.pipeline.needs_metadata(&|name| labels.get(name).is_some())
+        self.leaf.needs_text
+            || self.pipeline.needs_text()
+            || self.pipeline.needs_metadata(&|name| labels.get(name).is_some())
     }
 
     /// Returns the series of a stream's lines that pass the scan's filters, if it depends only on the stream, or `None` if the lines are dropped.

@@ -22,9 +22,9 @@ pub struct LineSelection {
     pub matchers: Vec<Matcher>,
     /// First and last time, inclusive, nanoseconds.
     pub range: (i64, i64),
-    /// Line filters, followed by label filters. Those see only a line's metadata.
+    /// Line filters, followed by label filters. Those see only a line's metadata and [JSON values](sextant_logql_pipeline::json_label).
     pub stages: Vec<Stage>,
-    /// Lines that do not satisfy all of these may be skipped. The caller filters them out itself.
+    /// Lines that do not satisfy all of these may be skipped. A stage or the caller filters them out.
     pub hints: Vec<AnyText>,
 }
 
@@ -86,7 +86,7 @@ impl LogView {
     ) -> Result<LineScan, LogError> {
         let (start_ns, end_ns) = (selection.range.0, selection.range.1.saturating_add(1));
         let options = LinesOptions { start_ns, end_ns, limit, direction, interval_ns: 0, categorize: false };
-        self.line_scan(&selection.expr(), &options, no_labels()).await
+        self.line_scan(&selection.expr(), &selection.hints, &options, no_labels()).await
     }
 
     /// Counts the selected lines by some stream labels, some metadata and time, for
@@ -100,6 +100,9 @@ impl LogView {
     ) -> Result<SampleScan, LogError> {
         let leaf =
             Leaf::counts(selection.expr(), LabelUse::Apart { stream, metadata }, selection.range, buckets);
-        self.scan_samples(&leaf.ok_or(EvalError::Internal("too many buckets of time"))?)
+        self.scan_samples_with(
+            &leaf.ok_or(EvalError::Internal("too many buckets of time"))?,
+            &selection.hints,
+        )
     }
 }

@@ -22,8 +22,8 @@ use crate::{
     labels::{FIRST_NAMES, LabelId},
     needs::{EXTRACTED, Needs},
     parse::{
-        Asked, JsonFields, JsonPaths, Logfmt, LogfmtFields, PatternFields, RegexpFields, Target, Unpack,
-        Wanted,
+        Asked, JsonFields, JsonPaths, JsonTexts, Logfmt, LogfmtFields, PatternFields, RegexpFields, Target,
+        Unpack, Wanted, is_json_label,
     },
     stage::Stage,
     unwrap::Unwrapped,
@@ -227,6 +227,16 @@ impl Compiler {
         let paths: Vec<_> = paths.collect::<Result<_, _>>()?;
         let is_used = self.parser(&targets, true);
         Ok(is_used.then(|| Stage::JsonPaths(JsonPaths::new(targets.into_iter().zip(paths).collect()))))
+    }
+
+    /// The stage that extracts the values of JSON that SQL reads, if any.
+    pub(crate) fn json_texts(&mut self) -> Option<Stage> {
+        let Needs::Only(names) = &self.needs else { return None };
+        let names = Vec::from_iter(names.iter().filter(|name| is_json_label(name)).cloned());
+        names.first()?;
+        self.use_text();
+        names.iter().for_each(|name| self.needs.remove(name));
+        Some(Stage::JsonTexts(JsonTexts::new(names.iter().map(|name| (self.number(name), &**name)))))
     }
 
     fn logfmt(&mut self, strict: bool, keep_empty: bool, extractions: &[Extraction]) -> Option<Stage> {

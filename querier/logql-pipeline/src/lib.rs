@@ -24,7 +24,7 @@ mod worker;
 
 pub use error::PipelineError;
 pub use filter::SearchTerm;
-pub use parse::label_of_key;
+pub use parse::{is_json_label, is_verbatim_json, json_label, json_text, label_of_key};
 pub use parts::Looks;
 pub use pipeline::{LabelUse, Pipeline, PipelineOptions, STREAM_PREFIX};
 pub use worker::{Processed, Worker};

@@ -5,6 +5,7 @@ mod captures;
 mod escape;
 mod json;
 mod json_paths;
+mod json_text;
 mod keys;
 mod logfmt;
 mod unpack;
@@ -17,9 +18,11 @@ pub(crate) use self::{
     escape::unescape,
     json::JsonFields,
     json_paths::JsonPaths,
+    json_text::{JsonTexts, find as find_json},
     logfmt::{Asked, Logfmt, LogfmtFields},
     unpack::Unpack,
 };
+pub use json_text::{is_json_label, is_verbatim_json, json_label, json_text};
 pub use keys::label_of_key;
 pub(crate) use keys::{Cursor, Keys, Naming};
 

@@ -5,6 +5,7 @@
 
 mod automaton;
 mod json;
+mod json_text;
 mod logfmt;
 
 use std::{
@@ -17,6 +18,7 @@ use sextant_model::{LineFilter, LinePart};
 pub(crate) use self::automaton::{Automaton, LazyAutomaton, Reader as AutomatonReader};
 use self::{
     json::of_json,
+    json_text::of_json_texts,
     logfmt::{Reads, of_logfmt},
 };
 use crate::{
@@ -95,6 +97,7 @@ impl Pipeline {
                 let key = self.number().and(self.unwrap.as_ref()).and_then(|u| paths.key_of(u.label));
                 Some(Looks { number: number(&wanted, &numbers, key), parts: wanted, alike })
             }
+            Stage::JsonTexts(texts) => of_json_texts(parts, texts.outer_keys()),
             Stage::Logfmt(logfmt) => {
                 let (is_strict, lone) = (logfmt.strict, logfmt.keep_empty);
                 let parts = match &logfmt.fields {

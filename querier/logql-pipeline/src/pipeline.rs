@@ -56,7 +56,8 @@ pub enum LabelUse {
     Only(Vec<String>),
     /// All but these, as in `sum without (a, b)`.
     Except(Vec<String>),
-    /// For SQL, where a label and metadata of the same name are different columns. Stages see only the metadata.
+    /// For SQL, where a label and metadata of the same name are different columns. Stages see only the metadata,
+    /// and the values that [`json_label`](crate::json_label) names.
     Apart {
         /// The stream labels in the result, where their names follow [`STREAM_PREFIX`].
         stream: Vec<String>,
@@ -90,11 +91,12 @@ impl Pipeline {
         while let Some(Stage::Lines(tests)) = compiled.pop_if(|stage| matches!(stage, Stage::Lines(_))) {
             first.push(tests);
         }
-        compiled.reverse();
         let apart = match &options.labels {
             LabelUse::Apart { stream, .. } => Some(stream.clone()),
             _ => None,
         };
+        compiled.extend(apart.as_ref().and_then(|_| compiler.json_texts()));
+        compiled.reverse();
         for name in apart.iter().flatten() {
             result.insert(&format!("{STREAM_PREFIX}{name}"));
         }

@@ -5,7 +5,7 @@ use crate::{
     filter::{Condition, LineTests},
     format::{Assignment, Selection, Template, drop_labels, keep_labels, strip_colors},
     labels::LineLabels,
-    parse::{Input, JsonFields, JsonPaths, Logfmt, PatternFields, RegexpFields, Unpack},
+    parse::{Input, JsonFields, JsonPaths, JsonTexts, Logfmt, PatternFields, RegexpFields, Unpack},
     text::{Buffers, Line, Span, TOO_LARGE},
 };
 
@@ -16,6 +16,7 @@ pub(crate) enum Stage {
     Lines(LineTests),
     Json(JsonFields),
     JsonPaths(JsonPaths),
+    JsonTexts(JsonTexts),
     Logfmt(Logfmt),
     Regexp(RegexpFields),
     Pattern(PatternFields),
@@ -44,6 +45,7 @@ impl Stage {
             Self::Labels(condition) => return condition.holds(line, labels, buffers),
             Self::Json(parser) => parser.run(&mut input(line, labels, buffers)),
             Self::JsonPaths(parser) => parser.run(&mut input(line, labels, buffers)),
+            Self::JsonTexts(parser) => parser.run(&mut input(line, labels, buffers)),
             Self::Logfmt(parser) => parser.run(&mut input(line, labels, buffers)),
             Self::Regexp(parser) => parser.run(&mut input(line, labels, buffers)),
             Self::Pattern(parser) => parser.run(&mut input(line, labels, buffers)),

@@ -14,6 +14,7 @@ use super::{
     render::{Template, mark_columns},
     sidecar::Run,
     template::Piece,
+    value::HEXADECIMAL,
     values::ToldByColumn,
 };
 
@@ -36,13 +37,15 @@ pub struct WantedName {
     pub is_number: bool,
 }
 
-/// Describes the metadata that a template mentions.
+/// What a template tells beside the parts of its line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TemplateMetadata<'a> {
     /// Metadata names that all lines have.
     pub names: Vec<&'a str>,
     /// Whether lines may have additional metadata.
     pub has_more: bool,
+    /// The parts that are numbers with leading zeros.
+    pub padded: Vec<usize>,
 }
 
 /// The parts of a template's lines that a query needs.
@@ -214,7 +217,9 @@ impl LogBlockReader {
             let line: &[Piece] = if values.has_text { &template.line } else { &[] };
             let parts = Vec::from_iter(line.iter().map(|piece| self.opened.part(piece)));
             let names = template.metadata.iter().map(|(name, _)| name.as_str()).collect();
-            let wanted = wanted(&parts, &TemplateMetadata { names, has_more: template.more })?;
+            let is_padded = |at: &usize| matches!(line[*at], Piece::Value { width: 1..HEXADECIMAL, .. });
+            let padded = (0..line.len()).filter(is_padded).collect();
+            let wanted = wanted(&parts, &TemplateMetadata { names, has_more: template.more, padded })?;
             let mut wanted = Wanted::new(number, template, wanted);
             if !wanted.parts.metadata.contains(&true)
                 && let Some(text) = wanted.parts.alike.take()

@@ -248,6 +248,119 @@ async fn pushdown_changes_no_result() {
     assert_eq!(counter(&two, "queries_unshared"), 0);
 }
 
+/// `#` is a number and `@` a text. Many are invalid for only some of those.
+const JSON_LINES: [&str; 23] = [
+    r#"{"a":"@","n":#}"#,
+    r#"{"n":#,"a":"@"}"#,
+    r#"{"n":-#, "a": #, "b":"@"}"#,
+    r#"{"msg":"it took # ms for @","a":"@","b":#}"#,
+    r#"{"msg":"@","b":#,"a":null}"#,
+    r#"{"n":#e#,"a":"x"}"#,
+    r#"{"n":#.#,"a":"x","a":"@"}"#,
+    r#"{"msg":"\@","a":"b"}"#,
+    r#"{"msg":"\u#","a":"b"}"#,
+    r#"{"n":@,"a":"x"}"#,
+    r#"{"a":@}"#,
+    r#"{"@":#,"a":"x"}"#,
+    r#"{"\u0061":"@"}"#,
+    r#"{"b":{"a":"@","c":[#,"@"]},"a":#}"#,
+    r#"{"b":{"a":"x","n":#},"a":true}"#,
+    r#"{"a":"@"#,
+    r#"{"a":#"#,
+    r#"{"a":"@",,"b":"@"}"#,
+    r#"{"b":"@","a":"x"} took #"#,
+    r#" {"a":"@"}"#,
+    r#"[{"a":"@"},#]"#,
+    r#"a=@ n=#"#,
+    "@",
+];
+const JSON_NUMBERS: [&str; 7] = ["0", "7", "42", "007", "0041", "1.50", "123456789012"];
+const JSON_TEXTS: [&str; 16] = [
+    "x",
+    "b",
+    "",
+    "n",
+    "true",
+    "api-7c9d8",
+    "two words",
+    "tab\there",
+    "\\u0078",
+    "\\u0000",
+    "1},\"a\":2",
+    "é",
+    "42ab00c0ffee42ab00c0ffee42ab0011",
+    "42ab00c0ff",
+    "1.50.2.3",
+    "2026-01-02T03:04:05Z",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_of_json_are_pushed_down_whatever_is_wrong_with_a_line() {
+    let (stack, tenants) = (Stack::start(1).await, [tenant("a")]);
+    // The first block has only valid lines of few templates, which are counted by their dictionaries.
+    for (part, forms) in [&JSON_LINES[..2], &JSON_LINES, &JSON_LINES, &JSON_LINES].into_iter().enumerate() {
+        stack.ingester.flush_now().await.unwrap();
+        let rng = &mut StdRng::seed_from_u64(part as u64);
+        let (numbers, texts) = if part == 0 {
+            (&JSON_NUMBERS[..3], &JSON_TEXTS[..2])
+        } else {
+            (&JSON_NUMBERS[..], &JSON_TEXTS[..])
+        };
+        let line = |i: i64| {
+            let form = pick(rng, forms);
+            let text = form.chars().map(|c| match c {
+                '#' => pick(rng, numbers),
+                '@' => pick(rng, texts),
+                _ => c.to_string(),
+            });
+            json!([(START + i * SECOND + part as i64).to_string(), String::from_iter(text)])
+        };
+        let values = Vec::from_iter((0..2500).map(line).filter(|line| line[1] != ""));
+        push(&stack, &tenants[0], &[json!({"stream": {"app": "shop"}, "values": values})]).await;
+    }
+    let two = sharing(2, &stack.source, &stack.limits, &[]).await;
+    let shapes = [
+        "SELECT '<' || @ || '>', count(*) FROM $logs GROUP BY 1",
+        "SELECT @, line->>'b', line->>'n', count(*) FROM $logs GROUP BY 1, 2, 3",
+        "SELECT count(*) FROM $logs WHERE @ = 'x'",
+        "SELECT count(*) FROM $logs WHERE @ = '42'",
+        "SELECT count(*) FROM $logs WHERE @ = '2026'",
+        "SELECT count(*) FROM $logs WHERE @ = '1.50'",
+        "SELECT count(*) FROM $logs WHERE @ = ''",
+        "SELECT count(*) FROM $logs WHERE @ <> 'x' AND line LIKE '%api%'",
+        "SELECT count(*) FROM $logs WHERE @ LIKE '_'",
+        "SELECT date_trunc('hour', time), count(*) FROM $logs WHERE @ IS NULL GROUP BY 1",
+        "SELECT count(*) FROM $logs WHERE @ IN ('true', 'two words', 'api-7c9d8', '1.50')",
+        "SELECT time, line FROM $logs WHERE @ = 'api-7c9d8' ORDER BY time LIMIT 70",
+        "SELECT time FROM $logs WHERE @ IN ('b', 'é', '7', 'n')",
+    ];
+    let values = ["(line->>'a')", "(line->>'b')", "(line->'b'->>'a')", "(line #>> '{b,a}')"];
+    for (number, sql) in
+        values.iter().flat_map(|value| shapes.map(|shape| shape.replace('@', value))).enumerate()
+    {
+        let (querier, pushed) =
+            (if number % 4 == 3 { &two } else { &stack.querier }, sql.replace("$logs", "logs"));
+        let expected = rows(&stack.querier, &tenants, &sql.replace("$logs", PLAIN)).await;
+        assert!(rows(querier, &tenants, &pushed).await == expected, "{sql}");
+        let plan = rows(&stack.querier, &tenants, &format!("EXPLAIN {pushed}")).await.join("\n");
+        assert!(plan.contains("$count") || !plan.contains("FilterExec") && !sql.contains("count"), "{plan}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_number_that_an_unquoted_date_begins_with_is_found() {
+    let (stack, tenants) = (Stack::start(1).await, [tenant("a")]);
+    for (sign, year) in [("", "2023"), ("-", "-2023")] {
+        let line = |i: i64| format!(r#"{{"a":  {sign}2023-11-14T22:{:02}:{:02}Z}}"#, i / 60, i % 60);
+        let values = Vec::from_iter((0..500).map(|i| json!([(START + i * SECOND).to_string(), line(i)])));
+        push(&stack, &tenants[0], &[json!({"stream": {"app": year}, "values": values})]).await;
+        stack.ingester.flush_now().await.unwrap();
+        let sql = format!("SELECT time FROM logs WHERE line->>'a' = '{year}'");
+        let expected = rows(&stack.querier, &tenants, &sql.replace("logs", PLAIN)).await;
+        assert!(expected.len() >= 500 && rows(&stack.querier, &tenants, &sql).await == expected, "{sql}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_scan_filters_counts_and_finds_the_first_rows() {
     let (stack, mut wrong) = (filled().await, Vec::new());

@@ -27,6 +27,7 @@ use datafusion::{
 use futures::FutureExt;
 use sextant_logql_engine::{Direction, LineRows, LogView};
 use sextant_logql_eval::Buckets;
+use sextant_logql_pipeline::{is_json_label, json_label, json_text};
 use sextant_model::is_valid_label_name;
 use sextant_proto::FormatVersion;
 
@@ -36,6 +37,7 @@ use super::{
     filters::map_entry,
     rows::batch,
     tables::{LABEL_COLUMNS_MAX, compiling, label_type},
+    texts::{text, uncast},
 };
 use crate::{
     distribute::Sharing,
@@ -45,6 +47,9 @@ use crate::{
 
 /// Rows and bytes after which a batch ends.
 const BATCH: (usize, usize) = (8192, 2 << 20);
+
+/// The functions that return a value as JSON.
+const JSON_VALUES: [&str; 2] = ["json_get", "json_get_json"];
 
 /// The columns that do not depend on the data.
 const FIXED: [(&str, Column); 4] = [
@@ -63,7 +68,7 @@ pub(crate) enum Column {
     Labels,
     Metadata,
     Label(String),
-    /// An entry of the metadata. Only counts have such a column.
+    /// An entry of the metadata, or a [value in the line](json_label). Only counts have such a column.
     Entry(String),
     /// The number of lines that a row of counts stands for.
     Count,
@@ -149,6 +154,7 @@ impl LogColumns {
         }
         let name = match &column {
             Column::Label(name) => format!("$labels.{name}"),
+            Column::Entry(name) if is_json_label(name) => format!("${name}"),
             Column::Entry(name) => format!("$metadata.{name}"),
             _ => "$count".to_owned(),
         };
@@ -166,8 +172,26 @@ impl LogColumns {
         self.columns.get(self.schema.index_of(name).ok()?)
     }
 
-    /// What an expression is, if it is a column or an entry of one of the maps.
+    /// The keys of each step, if an expression is the line or follows constant keys from it. The last step is one of `functions`.
+    fn json_steps<'a>(&self, expr: &'a Expr, functions: &[&str]) -> Option<Vec<Vec<&'a str>>> {
+        match uncast(expr) {
+            Expr::ScalarFunction(call) if functions.contains(&call.name()) => {
+                let (json, keys) = call.args.split_first()?;
+                let mut steps = self.json_steps(json, &JSON_VALUES)?;
+                steps.push(keys.iter().map(text).collect::<Option<_>>()?);
+                Some(steps)
+            }
+            other => (self.of(&other.try_as_col()?.name)? == &Column::Line).then(Vec::new),
+        }
+    }
+
+    /// What an expression is, if it is a column, an entry of one of the maps or the text of a value in the line.
     fn read_by(&self, expr: &Expr) -> Option<Column> {
+        if let Expr::ScalarFunction(_) = expr
+            && let Some(steps) = self.json_steps(expr, &["json_as_text"])
+        {
+            return json_label(&steps).map(Column::Entry);
+        }
         let Some((map, name)) = map_entry(expr) else { return self.of(&expr.try_as_col()?.name).cloned() };
         match self.of(map)? {
             Column::Labels => Some(Column::Label(name.to_owned())),
@@ -311,7 +335,10 @@ pub(super) fn to_batch(rows: &LineRows, columns: &LogColumns) -> Result<RecordBa
             Column::Entry(name) => {
                 let values =
                     rows.metadata().map(|mut pairs| Some(pairs.find(|(own, _)| *own == name.as_str())?.1));
-                Arc::new(StringArray::from_iter(values))
+                let is_json = is_json_label(name);
+                Arc::new(StringArray::from_iter(
+                    values.map(|value| if is_json { value.map(json_text) } else { value }),
+                ))
             }
             Column::Count => Arc::new(Int64Array::from_iter_values(rows.counts.iter().copied())),
             Column::Label(name) => {

@@ -41,7 +41,10 @@ impl Compiled {
 
     /// Whether the leaf only counts the lines of its streams, or their bytes.
     pub fn only_counts(&self) -> bool {
-        self.leaf.takes_counts() && self.leaf.unwrap.is_none() && keeps_all(&self.leaf.log.stages)
+        self.leaf.takes_counts()
+            && self.leaf.unwrap.is_none()
+            && keeps_all(&self.leaf.log.stages)
+            && !self.pipeline.needs_text()
     }
 
     /// Whether it only counts the lines that pass line filters, all of which the scan applies.

@@ -256,6 +256,12 @@ impl FieldSearch {
                 LinePart::Value(holds) if looks.as_ref().is_none_or(|looks| looks[i]) => *holds,
                 _ => continue,
             };
+            // SQL reads the number that an unquoted JSON value begins with, such as the year of a date.
+            let opener = if self.value.starts_with('-') { '-' } else { ':' };
+            let may_be_cut = self.value.starts_with(|c: char| c.is_ascii_digit() || c == '-')
+                && !holds.is_number()
+                && matches!(parts[..i].last(), Some(LinePart::Text(text)) if text.trim_end().ends_with(opener));
+            let is_whole = is_whole && !may_be_cut;
             match &line[i] {
                 Piece::Clock(_) if is_whole && !may_have_date(&self.value) => {}
                 _ if !self.is_enclosed(&parts, i) => return None,

@@ -10,10 +10,11 @@ use datafusion::{
 };
 use sextant_logql::{LabelFilter, LineFilter, LineFilterOp, LineTerm, Stage};
 use sextant_logql_engine::{LineSelection, texts_of_regex};
+use sextant_logql_pipeline::{is_json_label, is_verbatim_json};
 use sextant_model::{MatchOp, Matcher};
 use sextant_storage_logs::{AnyText, FieldSearch, FieldSource};
 
-use super::{Column, LogColumns};
+use super::{Column, JSON_VALUES, LogColumns};
 use crate::{
     sql::texts::{Pattern, TextTest, WRITTEN_BYTES_MAX, text, uncast},
     table::equal_to,
@@ -39,18 +40,23 @@ pub(super) fn is_exact(columns: &LogColumns, filter: &Expr) -> bool {
 /// The lines that pass [exact](is_exact) filters, with hints from the others. `None` if a matcher does not compile.
 pub(super) fn selection(columns: &LogColumns, filters: &[Expr], others: &[Expr]) -> Option<LineSelection> {
     let (mut matchers, mut stages, mut metadata) = (Vec::new(), Vec::new(), Vec::new());
+    let mut hinted = Vec::from_iter(others);
     for filter in filters {
         match exact(columns, filter)? {
             Condition::Time => {}
             Condition::Stream(own) => matchers.extend(own),
             Condition::Line(own) => stages.push(Stage::LineFilter(own)),
-            Condition::Metadata(own) => metadata.extend(own),
+            Condition::Metadata(own) => {
+                // The scan itself looks up a single value.
+                hinted.extend(own.iter().any(|matcher| matcher.op == MatchOp::Regex).then_some(filter));
+                metadata.extend(own);
+            }
         }
     }
     stages.extend(metadata.into_iter().map(metadata_stage));
     let hints_of =
         |filter: &Expr| json_texts(columns, filter).into_iter().chain(regex_texts(columns, filter));
-    let hints = others.iter().flat_map(hints_of).collect();
+    let hints = hinted.into_iter().flat_map(hints_of).collect();
     Some(LineSelection { matchers, range: range(columns, filters), stages, hints })
 }
 
@@ -79,10 +85,20 @@ fn exact(columns: &LogColumns, filter: &Expr) -> Option<Condition> {
     };
     match columns.read_by(uncast(subject))? {
         Column::Label(name) => matchers(&name).map(Condition::Stream),
+        Column::Entry(name)
+            if is_json_label(&name) && !test.iter().flat_map(|test| &test.any_of).all(is_verbatim) =>
+        {
+            None
+        }
         Column::Entry(name) => matchers(&name).map(Condition::Metadata),
         Column::Line => line_filter(test.as_ref()?).map(Condition::Line),
         _ => None,
     }
+}
+
+/// Whether a pattern tests the label of a JSON value as it tests that value.
+fn is_verbatim(pattern: &Pattern<'_>) -> bool {
+    matches!(pattern, Pattern::Equal(value) if is_verbatim_json(value))
 }
 
 fn bounds(columns: &LogColumns, filter: &Expr) -> Option<(i64, i64)> {
@@ -154,7 +170,7 @@ fn regex_texts(columns: &LogColumns, filter: &Expr) -> Vec<AnyText> {
 /// Whether an expression is a line, or the JSON text of a value in it.
 fn is_json_of_line(columns: &LogColumns, expr: &Expr) -> bool {
     match uncast(expr) {
-        Expr::ScalarFunction(call) if ["json_get", "json_get_json"].contains(&call.name()) => {
+        Expr::ScalarFunction(call) if JSON_VALUES.contains(&call.name()) => {
             call.args.first().is_some_and(|json| is_json_of_line(columns, json))
         }
         other => columns.read_by(other) == Some(Column::Line),
@@ -162,7 +178,6 @@ fn is_json_of_line(columns: &LogColumns, expr: &Expr) -> bool {
 }
 
 /// If a filter allows only some strings for a JSON value, a line has one of these: a string, or the start of an escape in it.
-/// LogQL's parser is no equivalent, because it finds values after a syntax error.
 fn json_texts(columns: &LogColumns, filter: &Expr) -> Option<AnyText> {
     let is_value = |expr: &Expr| {
         let Expr::ScalarFunction(call) = uncast(expr) else { return false };
