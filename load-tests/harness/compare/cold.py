@@ -41,6 +41,12 @@ class Bucket:
         return list(map(int, self.output.readline().split()))
 
 
+@contextlib.contextmanager
+def slow_bucket(tools: Path, latency_ms: int) -> Iterator[Bucket]:
+    with subprocess.Popen([tools / 'sextant-load-tests', 's3', f'--latency-ms={latency_ms}'], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        yield Bucket(process)
+
+
 def further_queries(title: str) -> dict[str, Query]:
     def loki(route: str, second: int = 30, /, **params: str) -> Query:
         now = int(time.time()) // 60 * 60 + second
@@ -128,12 +134,9 @@ def main() -> None:
     args = parser.parse_args()
     args.tools = args.tools or args.build.absolute().parent
     problems: list[str] = []
-    command = [args.tools / 'sextant-load-tests', 's3', f'--latency-ms={args.latency_ms}']
     for title in args.only:
-        with (tempfile.TemporaryDirectory(prefix='sextant-cold-') as directory,
-              subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as store):
+        with tempfile.TemporaryDirectory(prefix='sextant-cold-') as directory, slow_bucket(args.tools, args.latency_ms) as bucket:
             work = signals.ALL[title](args, Path(args.data or directory, f'{title}-{args.scale:g}'))
-            bucket = Bucket(store)
             with deployment(args, title, bucket, Path(directory, 'data')) as starters:
                 problems += measure(title, work, bucket, *starters)
     sys.exit('\n'.join(problems) or 0)

@@ -125,7 +125,7 @@ class Ingestion:
         if size := self.work.size:
             self.figures[f'CPU s per {size.lot}'] = self.figures[CPU] * size.units_per_lot / size.units
             self.figures[f'bytes stored per {size.unit}'] = self.figures[STORED] * 1e6 / size.units
-        else:
+        elif self.work.connections:
             self.figures['CPU µs per request'] = self.figures[CPU] * 1e6 / sum(map(len, self.work.connections))
         self.server.reopen()
 

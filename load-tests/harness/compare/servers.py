@@ -9,7 +9,7 @@ import subprocess
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from harness import launch, programs
@@ -110,8 +110,6 @@ class Prometheus(Server):
     def __init__(self, binary: Path, directory: Path, stack: contextlib.ExitStack) -> None:
         super().__init__([], '', '', directory / 'data', [], write_path='/api/v1/write')
         self.binary, self.directory, self.stack = binary, directory, stack
-        # One connection can be ahead of another.
-        (directory / 'config').write_text('storage: {tsdb: {out_of_order_time_window: 30m}}')
         self.reopen()
 
     def settle(self) -> None:
@@ -120,14 +118,8 @@ class Prometheus(Server):
 
     def reopen(self) -> None:
         self.stack.close()
-        [address] = launch.free_addresses(1)
-        process = self.stack.enter_context(programs.running(
-            self.binary, f'--config.file={self.directory}/config', f'--storage.tsdb.path={self.stored}', f'--web.listen-address={address}',
-            '--web.enable-remote-write-receiver', '--web.enable-admin-api', '--enable-feature=native-histograms',
-            '--storage.tsdb.retention.time=10y', '--log.level=error'))
-        self.pids = [process.pid]
-        self.read_url = self.write_url = f'http://{address}'
-        launch.wait_until_ready(process, f'{self.read_url}/-')
+        server = self.stack.enter_context(prometheus_at(self.binary, (), self.stored or self.directory))
+        self.pids, self.read_url, self.write_url = server.pids, server.read_url, server.write_url
 
 
 Start = contextlib.AbstractContextManager[Server]
@@ -190,6 +182,20 @@ def victoria(binary: Path, data: Path | None = None, *flags: str) -> Iterator[Se
             # It has no WAL, so a kill could lose rows.
             process.terminate()
             process.wait()
+
+
+@contextlib.contextmanager
+def prometheus_at(binary: Path, flags: Iterable[str], data: Path) -> Iterator[Server]:
+    [address] = launch.free_addresses(1)
+    url = f'http://{address}'
+    with tempfile.NamedTemporaryFile('w', buffering=1) as config:
+        # One connection can be ahead of another.
+        print('storage: {tsdb: {out_of_order_time_window: 30m}}', file=config)
+        with programs.running(binary, f'--config.file={config.name}', f'--storage.tsdb.path={data}', f'--web.listen-address={address}',
+                              '--web.enable-remote-write-receiver', '--web.enable-admin-api', '--enable-feature=native-histograms',
+                              '--storage.tsdb.retention.time=10y', '--log.level=error', *flags) as process:
+            launch.wait_until_ready(process, f'{url}/-')
+            yield Server([process.pid], url, url, data, [])
 
 
 @contextlib.contextmanager

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from harness.compare.stores import SEXTANT
 from harness.logs import clickhouse
 from harness.logs.model import (
     GROUPS,
@@ -22,7 +23,7 @@ from harness.logs.model import (
     plain,
 )
 from harness.logs.oracle import Result
-from harness.logs.systems import CLICKHOUSE, SEXTANT, VICTORIA_LOGS
+from harness.logs.systems import CLICKHOUSE, VICTORIA_LOGS
 
 LOGQL, SQL = 'LogQL', 'SQL'
 

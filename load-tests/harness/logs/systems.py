@@ -1,46 +1,18 @@
-"""Starts the compared systems on a directory that outlives them, and sends them a dataset."""
-import contextlib
-import dataclasses
+"""Sends a dataset to the compared systems."""
 import itertools
 import json
-import os
-import signal
 import struct
-from collections.abc import Callable, Iterator, Mapping
-from pathlib import Path
+from collections.abc import Mapping
 from urllib.parse import urlencode
 
-from harness.compare import runner, servers, signals
-from harness.compare.runner import Request
-from harness.compare.servers import Server
+from harness.compare import runner, servers, signals, stores
+from harness.compare.stores import SEXTANT
 from harness.logs import clickhouse
 from harness.logs.model import BATCH_RECORDS, Dataset, Protocol, Record, text_of
 from harness.traces import otlp
 
-SEXTANT, CLICKHOUSE, VICTORIA_LOGS = 'Sextant', 'ClickHouse', 'VictoriaLogs'
-# The peers evaluate no rules, and cache no results.
-FLAGS = '--ruler.builtin-rules=off', '--querier.result-cache-bytes=0'
+CLICKHOUSE, VICTORIA_LOGS = 'ClickHouse', 'VictoriaLogs'
 RESOURCE_PREFIXES = 'cloud.', 'container.', 'host.', 'k8s.', 'os.', 'process.', 'service.', 'telemetry.'
-
-# Starts a system on a directory.
-System = Callable[[Path], servers.Start]
-
-
-@contextlib.contextmanager
-def sextant(binary: Path, flags: list[str], data: Path) -> Iterator[Server]:
-    with servers.sextant(binary, *FLAGS, *flags, data=data) as server:
-        yield server
-        # After a kill, the next start would be a recovery.
-        [pid] = server.pids
-        os.kill(pid, signal.SIGTERM)
-        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
-
-
-@contextlib.contextmanager
-def victoria_logs(binary: Path, data: Path) -> Iterator[Server]:
-    with servers.victoria(binary, data, '-search.maxQueryDuration=10m') as server:
-        # It finishes the merges that it starts itself. Forcing more would only add to its CPU time.
-        yield dataclasses.replace(server, flush_urls=server.flush_urls[:1])
 
 
 def compact(value: object) -> str:
@@ -95,29 +67,14 @@ def divided(batch: list[Record], request_bytes: int | None) -> list[list[Record]
     return list(parts.values())
 
 
-def requests(dataset: Dataset, batch: list[Record]) -> Callable[[str], list[Request]]:
+def requests(dataset: Dataset, batch: list[Record]) -> stores.Batch:
     """Sextant and VictoriaLogs get the same bodies. ClickHouse gets the whole batch, because it makes a part of each insert."""
     bodies = [ENCODINGS[dataset.protocol][0](dataset, part) for part in divided(batch, dataset.request_bytes)]
     return lambda system: [clickhouse.insert(dataset, batch)] if system == CLICKHOUSE else [(write_path(dataset, system), body) for body in bodies]
 
 
-def ingest(dataset: Dataset, start: int, starts: Mapping[str, servers.Start]) -> dict[str, dict[str, float]]:
-    """Returns each system's costs. The systems take turns, because the machine's speed varies."""
+def ingest(dataset: Dataset, start: int, starts: Mapping[str, servers.Start]) -> stores.Costs:
     work = runner.Work([], ENCODINGS[dataset.protocol][1], {}, size=runner.Size(dataset.size, 'record', 'million records', 1e6))
     records = dataset.records(start)
-    with contextlib.ExitStack() as running:
-        ingestions = {name: runner.Ingestion(running.enter_context(one), work) for name, one in starts.items()}
-        with contextlib.ExitStack() as counted:
-            for ingestion in ingestions.values():
-                ingestion.server.wait_until_idle(0.2)
-                counted.enter_context(ingestion.counted())
-            while batch := list(itertools.islice(records, BATCH_RECORDS)):
-                requests_of = requests(dataset, batch)
-                for name, ingestion in ingestions.items():
-                    runner.send(ingestion.server, work, requests_of(name))
-            for ingestion in ingestions.values():
-                ingestion.server.settle()
-        for ingestion in ingestions.values():
-            ingestion.store()
-            del ingestion.figures[runner.SENDING]
-        return {name: ingestion.figures for name, ingestion in ingestions.items()}
+    batches = iter(lambda: list(itertools.islice(records, BATCH_RECORDS)), [])
+    return stores.ingest(work, (requests(dataset, batch) for batch in batches), starts)

@@ -2,26 +2,16 @@
 import math
 import statistics
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import NamedTuple
 
-from harness.compare import report
 from harness.compare.report import CPU, MEMORY, STORED, Table
+from harness.compare.restarts import NOTICED_MS
+from harness.compare.stores import SEXTANT
+from harness.compare.targets import Ratio
 from harness.logs.languages import LOGQL, SQL
 from harness.logs.shapes import POD_LOGS, PUBLIC, PUBLIC_PODS
-from harness.logs.systems import CLICKHOUSE, SEXTANT, VICTORIA_LOGS
+from harness.logs.systems import CLICKHOUSE, VICTORIA_LOGS
 
-# No user notices less, so the faster peer's time counts as at least this much.
-NOTICED_MS = 10
 SQL_PLANNING_MS = 10
-
-
-class Ratio(NamedTuple):
-    name: str
-    # NaN if one of its queries failed.
-    value: float
-    target: float
-    # Those that the target is for. Without any, it is for all.
-    datasets: tuple[str, ...] = ()
 
 
 def over_queries(table: Table, reduce: Callable[[Iterable[float]], float], ratio: Callable[[dict[str, float]], float]) -> float:
@@ -56,16 +46,3 @@ def ratios(costs: Table, phases: Mapping[str, Table]) -> Iterator[Ratio]:
     ):
         if peer in peers:
             yield Ratio(f'{name} ÷ {peer}', costs[row][SEXTANT] / costs[row][peer], target, datasets)
-
-
-def markdown(by_dataset: Mapping[str, list[Ratio]]) -> str:
-    def cell(dataset: str, ratio: Ratio) -> str:
-        if math.isnan(ratio.value):
-            return 'failed'
-        text = report.number(ratio.value, 2)
-        if ratio.datasets and dataset not in ratio.datasets:
-            return f'({text})'
-        return f'**{text}**' if ratio.value > ratio.target else text
-
-    rows = [[row[0].name, f'{row[0].target:g}', *map(cell, by_dataset, row)] for row in zip(*by_dataset.values(), strict=True)]
-    return report.grid([['ratio', 'target', *by_dataset], *rows]) + '\n\nBold figures miss their target, and those in parentheses have none.'
