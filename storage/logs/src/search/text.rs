@@ -6,16 +6,15 @@ use memchr::memmem::Finder;
 
 use crate::value::{addresses_with, hex, int, uuid};
 
-/// A search in any case lowers this many bytes at a time, and looks for the string's first bytes in them. A regular expression takes longer to
-/// start than this takes for a line.
+/// A search in any case lowers this many bytes at a time, or twice its string's. A regular expression takes longer to start than this takes
+/// for a line.
 const WINDOW_BYTES: usize = 512;
-const HEAD_BYTES_MAX: usize = 32;
 
 /// A compiled search string.
 #[derive(Clone, Debug)]
 pub(crate) struct TextFinder {
     text: String,
-    /// With `ignores_case`, it finds the start of the string in lower case.
+    /// With `ignores_case`, it finds the string in lower case.
     finder: Box<Finder<'static>>,
     ignores_case: bool,
 }
@@ -24,10 +23,7 @@ impl TextFinder {
     /// With `ignores_case`, ASCII letters match case-insensitively.
     pub fn new(text: &str, ignores_case: bool) -> Self {
         let ignores_case = ignores_case && text.bytes().any(|b| b.is_ascii_alphabetic());
-        let sought = match ignores_case {
-            true => text.as_bytes()[..text.len().min(HEAD_BYTES_MAX)].to_ascii_lowercase(),
-            false => text.as_bytes().to_vec(),
-        };
+        let sought = if ignores_case { text.to_ascii_lowercase() } else { text.to_owned() };
         Self { text: text.to_owned(), finder: Box::new(Finder::new(&sought).into_owned()), ignores_case }
     }
 
@@ -38,18 +34,18 @@ impl TextFinder {
     }
 
     fn find_in_any_case(&self, within: &[u8]) -> Option<usize> {
-        let (mut buffer, mut start) = ([0; WINDOW_BYTES], 0);
+        let (mut short, mut long, mut start) = ([0; WINDOW_BYTES], Vec::new(), 0);
         while start + self.len() <= within.len() {
-            let window = &mut buffer[..WINDOW_BYTES.min(within.len() - start)];
+            let size = WINDOW_BYTES.max(2 * self.len()).min(within.len() - start);
+            let window = short.get_mut(..size).unwrap_or_else(|| {
+                long.resize(size, 0);
+                &mut long
+            });
             window.iter_mut().zip(&within[start..]).for_each(|(lower, b)| *lower = b.to_ascii_lowercase());
-            let mut from = 0;
-            while let Some(at) = self.finder.find(&window[from..]).map(|at| from + at) {
-                if self.is(within.get(start + at..start + at + self.len())) {
-                    return Some(start + at);
-                }
-                from = at + 1;
+            if let Some(at) = self.finder.find(window) {
+                return Some(start + at);
             }
-            start += window.len() + 1 - self.finder.needle().len();
+            start += size + 1 - self.len();
         }
         None
     }
@@ -228,9 +224,9 @@ mod tests {
     #[test]
     fn a_string_in_any_case_is_found_at_every_offset() {
         let long = "Ab".repeat(WINDOW_BYTES) + "É";
-        for text in ["x", "TimeOut É", &long[long.len() - 2 * HEAD_BYTES_MAX..], &long] {
+        for text in ["x", "TimeOut É", &long[long.len() - WINDOW_BYTES / 2..], &long] {
             let finder = TextFinder::new(text, true);
-            for before in (0..3).chain(WINDOW_BYTES - 80..WINDOW_BYTES + 3) {
+            for before in (0..3).chain(WINDOW_BYTES / 2 - 3..2 * WINDOW_BYTES + 9) {
                 let line = "aB".repeat(before)[before..].to_owned() + &text.to_ascii_uppercase();
                 assert_eq!(finder.find(line.as_bytes()), Some(before), "{text} after {before}");
                 assert_eq!(finder.find(&line.as_bytes()[..line.len() - 1]), None);
