@@ -44,7 +44,7 @@ fn walk_labels(bytes: &Bytes) -> Option<()> {
 }
 
 fn walk_templates(bytes: &Bytes) -> Option<()> {
-    let templates = BlockTemplates::decode(bytes).filter(|templates| templates.len() <= ITEMS_MAX)?;
+    let templates = BlockTemplates::decode(bytes, 8).filter(|templates| templates.len() <= ITEMS_MAX)?;
     templates.iter().all(|template| template.line.is_valid()).then_some(())
 }
 

@@ -277,6 +277,15 @@ impl LogBlockReader {
         self.opened.templates.iter().map(|t| pattern_of(&t.line)).collect()
     }
 
+    /// An invalid template has no text, so it would give empty lines and match no search.
+    pub(super) fn check_templates<'a>(&self, all: impl IntoIterator<Item = &'a Template>) -> Result<()> {
+        if all.into_iter().all(|template| template.line.is_valid()) {
+            return Ok(());
+        }
+        let name = opened::summary_or(&self.objects, names::TEMPLATES);
+        Err(self.objects.nonsense(name, "template is not a valid format string"))
+    }
+
     /// Finds the pages and templates that may match a search. There are no false negatives.
     #[compile_once]
     pub async fn candidates(&self, search: &LogSearch, stats: &ReadStats) -> Result<LogCandidates> {
@@ -286,6 +295,8 @@ impl LogBlockReader {
         (0..groups).filter(|group| self.is_covered(*group)).for_each(|group| pages.remove_group(group));
         if pages.len() == 0 {
             templates.fill(false);
+        } else {
+            self.check_templates(&*self.opened.templates)?;
         }
         let find = |needles, lookup: &mut Lookup<'_>| match pages.len() {
             0 => (pages.clone(), SoughtTexts::new(needles, templates.len())),
@@ -424,7 +435,7 @@ impl LogBlockReader {
         stats: &ReadStats,
     ) -> Result<Option<LogRows>> {
         let total = self.groups().get(group).map_or(0, |g| g.rows) as usize;
-        let mut pages = rows.iter().map(pages_of).fold(0, |all, pages| all | pages);
+        let mut pages = pages_of_all(rows);
         pages &= candidates.map_or(u8::MAX, |c| c.pages.of_group(group));
         if pages == 0 || total == 0 {
             return Ok(None);
@@ -497,12 +508,7 @@ impl LogBlockReader {
             }
             let all = self.opened.templates.iter().enumerate().zip(seen).filter(|(_, seen)| *seen);
             for ((i, template), _) in all {
-                if !template.line.is_valid() {
-                    return Err(self.objects.nonsense(
-                        opened::summary_or(&self.objects, names::TEMPLATES),
-                        "template is not a valid format string",
-                    ));
-                }
+                self.check_templates([template])?;
                 has_times |= match is_cut_by_line {
                     true => self.mark_all(template, &mut used),
                     false => mark(i, template, &mut used),
@@ -525,6 +531,11 @@ impl LogBlockReader {
         }
         Ok(Some(read))
     }
+}
+
+/// Returns a bitmask of the pages that contain any of the rows.
+pub(super) fn pages_of_all(rows: &[Range<u32>]) -> u8 {
+    rows.iter().map(pages_of).fold(0, |all, pages| all | pages)
 }
 
 /// Returns a bitmask of the pages that contain a range of rows.

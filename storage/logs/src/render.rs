@@ -15,12 +15,20 @@ use super::{
 #[derive(Debug)]
 pub(crate) struct Line {
     format: String,
+    /// The number of value columns in its block.
+    columns: usize,
     pieces: OnceLock<Option<Vec<Piece>>>,
+}
+
+/// Returns `None` if the format string is invalid, or names a column that the block lacks.
+fn pieces_of(format: &str, columns: usize) -> Option<Vec<Piece>> {
+    let is_missing = |piece: &Piece| matches!(piece, Piece::Value { column, .. } if *column >= columns);
+    parse(format).filter(|pieces| !pieces.iter().any(is_missing))
 }
 
 impl Line {
     fn pieces(&self) -> Option<&[Piece]> {
-        self.pieces.get_or_init(|| parse(&self.format)).as_deref()
+        self.pieces.get_or_init(|| pieces_of(&self.format, self.columns)).as_deref()
     }
 
     /// An invalid line has no pieces, and reading its rows must fail.
@@ -56,13 +64,14 @@ pub(crate) struct Template {
 
 impl Template {
     /// Returns `None` if a format string of the metadata is invalid.
-    pub fn new(text: TemplateText) -> Option<Self> {
-        let metadata = text.metadata.into_iter().map(|(name, value)| Some((name, parse(&value)?)));
+    pub fn new(text: TemplateText, columns: usize) -> Option<Self> {
+        let metadata =
+            text.metadata.into_iter().map(|(name, value)| Some((name, pieces_of(&value, columns)?)));
         let mut metadata: Vec<(String, Vec<Piece>)> = metadata.collect::<Option<_>>()?;
         let at = metadata.iter().position(|(name, _)| name == ROW_ID);
         let row_id = at.map(|at| metadata.remove(at).1).unwrap_or_default();
         Some(Self {
-            line: Line { format: text.line, pieces: OnceLock::new() },
+            line: Line { format: text.line, columns, pieces: OnceLock::new() },
             metadata,
             row_id,
             more: text.more,
@@ -71,7 +80,7 @@ impl Template {
 
     /// Stands for one that cannot be decoded.
     pub fn invalid() -> Self {
-        let line = Line { format: String::new(), pieces: OnceLock::from(None) };
+        let line = Line { format: String::new(), columns: 0, pieces: OnceLock::from(None) };
         Self { line, metadata: Vec::new(), row_id: Vec::new(), more: false }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     metadata::shared::Picked,
     pages::PAGE_ROWS,
     partial::{PartialLines, WantedName, put_name, split_name},
-    read::{Column, LogBlockReader, MetadataBuf, NO_CODE, pages_of},
+    read::{Column, LogBlockReader, MetadataBuf, NO_CODE, pages_of_all},
     table::FIXED,
     template::Piece,
 };
@@ -108,7 +108,7 @@ impl LogBlockReader {
             }
             _ => return Ok(None),
         };
-        let pages = rows.iter().map(pages_of).fold(0, |all, pages| all | pages);
+        let pages = pages_of_all(rows);
         let read = self.load_rows(group, pages, rows, &[FIXED.len() + column], stats).await?.remove(0);
         let values = match holders.first() {
             Some((at, holder)) if holder.is_shared => {

@@ -11,7 +11,10 @@ use sextant_storage::{BlockCache, ReadStats, StoreOptions, names, open_store, up
 
 use super::{loose::Loose, *};
 use crate::{
-    MetadataBuf,
+    FieldSearch, FieldSource, LogNeeds, LogSearch, MetadataBuf,
+    encode::ColumnEncoder,
+    read::BlockTemplates,
+    template::TemplateText,
     write::{Writer, by_stream_and_time, number_streams},
 };
 
@@ -225,4 +228,36 @@ async fn a_merge_by_place_keeps_rows_and_their_order_within_any_limits() {
         assert!(found == expected, "seed {seed}");
     }
     assert!(divided > 0 && continued > 0, "{divided} {continued}");
+}
+
+#[tokio::test]
+async fn an_invalid_template_fails_reads_searches_and_merges() {
+    let (groups, stats) = ([rows(0..1000, "")], ReadStats::default());
+    for format in ["{", "{9999}"] {
+        let mut opened = block(&groups).await.opened;
+        let own = Arc::get_mut(&mut opened).unwrap();
+        let texts =
+            vec![TemplateText { line: format.into(), ..TemplateText::default() }; own.templates.len()];
+        let mut encoder = ColumnEncoder::new(&LogBlockOptions::default()).unwrap();
+        let encoded = BlockTemplates::encode(&texts, &mut encoder).unwrap();
+        own.templates = BlockTemplates::decode(&encoded, own.columns.len()).unwrap();
+        let block = LogBlockReader { opened, ..block(&groups).await };
+
+        let span = [block.groups()[0].runs[0].span()];
+        let mut times = block.read(0, &span, None, LogNeeds::default(), &stats).await.unwrap().unwrap();
+        let field = Arc::new(FieldSearch::new("a", "line", FieldSource::Text).unwrap());
+        let pool = MemoryPool::new(MemoryUse::Merge, 256 << 10);
+        let blocks = [&block];
+        let merge =
+            async { LogMerge::within(&pool, &blocks, 1, None, Arrangement::InOrder).await?.next(None).await };
+        for error in [
+            block.add_lines(0, &span, &mut times, &stats).await.err(),
+            block.read_whole(0, &span, &stats).await.err(),
+            block.candidates(&LogSearch::new(["line"]), &stats).await.err(),
+            block.field_candidates(&field, &stats).await.err(),
+            merge.await.err(),
+        ] {
+            assert!(error.unwrap().to_string().contains("template"), "{format}");
+        }
+    }
 }

@@ -97,12 +97,13 @@ impl OpenedLines {
             |part: &str| objects.nonsense(summary_or(objects, names::INDEX), format!("malformed {part}"));
         let (outline, runs) = sidecar.decode().ok_or_else(|| malformed("sidecar sections"))?;
         let labels = LabelColumns::decode(&labels).ok_or_else(|| malformed("labels of streams"))?;
-        let templates = BlockTemplates::decode(&templates).filter(|all| all.len() == outline.templates.len());
-        let templates = templates.ok_or_else(|| malformed("templates"))?;
         let bad = |e: parquet::errors::ParquetError| objects.nonsense(names::LINES, e.to_string());
         let schema = parquet_to_arrow_schema(&layout.schema, None).map_err(bad)?;
         let columns: Vec<String> =
             schema.fields().iter().skip(FIXED.len()).map(|f| f.name().clone()).collect();
+        let templates = BlockTemplates::decode(&templates, columns.len());
+        let templates = templates.filter(|all| all.len() == outline.templates.len());
+        let templates = templates.ok_or_else(|| malformed("templates"))?;
         let kinds = schema.fields().iter().skip(FIXED.len()).map(|f| Kind::of(f.name(), f.data_type()));
         let kinds: Option<Vec<Kind>> = kinds.collect();
         let kinds = kinds.ok_or_else(|| objects.nonsense(names::LINES, "unsupported column type"))?;

@@ -25,6 +25,8 @@ pub(crate) struct BlockTemplates {
     count: usize,
     bytes: usize,
     placeholders: usize,
+    /// The number of value columns in the block.
+    columns: usize,
     /// Whether one has metadata in the column `more`.
     pub has_more: bool,
     /// The metadata that they mention.
@@ -58,7 +60,7 @@ impl BlockTemplates {
     }
 
     /// Returns `None` if they are invalid.
-    pub fn decode(encoded: &Bytes) -> Option<Self> {
+    pub fn decode(encoded: &Bytes, columns: usize) -> Option<Self> {
         let mut r = Reader(encoded);
         let mut number =
             || r.varint().ok().filter(|number| *number <= BYTES_MAX).map(|number| number as usize);
@@ -69,6 +71,7 @@ impl BlockTemplates {
             count,
             bytes,
             placeholders,
+            columns,
             has_more,
             names,
             frame: encoded.slice_ref(r.0),
@@ -98,7 +101,7 @@ impl BlockTemplates {
             let (line, more) = (text(r)?, r.u8().ok()? != 0);
             let metadata =
                 (0..r.count(2).ok()?).map(|_| Some((text(r)?, text(r)?))).collect::<Option<_>>()?;
-            all.push(Template::new(TemplateText { line, metadata, more })?);
+            all.push(Template::new(TemplateText { line, metadata, more }, self.columns)?);
         }
         r.0.is_empty().then_some(all)
     }
@@ -128,12 +131,15 @@ mod tests {
         let encoded =
             BlockTemplates::encode(&texts, &mut ColumnEncoder::new(&LogBlockOptions::default()).unwrap())
                 .unwrap();
-        let (all, value) = (BlockTemplates::decode(&encoded).unwrap(), Piece::Value { column: 0, width: 0 });
+        let (all, value) =
+            (BlockTemplates::decode(&encoded, 1).unwrap(), Piece::Value { column: 0, width: 0 });
         assert!(all.len() == 2 && all.has_more && all.names.iter().eq(["level"]) && all.all.get().is_none());
         assert_eq!(*all[0].line, [Piece::Text("ü ".into()), value.clone()]);
         assert_eq!(all[0].metadata, [("level".to_owned(), vec![value])]);
         assert!(all[0].more && !all[1].more && all[1].line.is_valid());
-        let cut = BlockTemplates::decode(&encoded.slice(..encoded.len() - 1)).unwrap();
-        assert_eq!(cut.iter().filter(|template| !template.line.is_valid()).count(), 2);
+        for (bytes, columns) in [(encoded.len() - 1, 1), (encoded.len(), 0)] {
+            let bad = BlockTemplates::decode(&encoded.slice(..bytes), columns).unwrap();
+            assert_eq!(bad.iter().filter(|template| !template.line.is_valid()).count(), 2);
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use sextant_compile_once::compile_once;
 use sextant_storage::{ReadStats, Result};
 
-use super::{DISTANCE, LogBlockReader, LogNeeds, LogRows, TEMPLATE, TIME, pages_of};
+use super::{DISTANCE, LogBlockReader, LogNeeds, LogRows, TEMPLATE, TIME, pages_of_all};
 use crate::{
     pages::{GROUP_PAGES, PAGE_ROWS},
     table::FIXED,
@@ -28,7 +28,7 @@ impl LogBlockReader {
         read: &mut LogRows,
         stats: &ReadStats,
     ) -> Result<()> {
-        let pages = rows.iter().map(pages_of).fold(0, |all, pages| all | pages);
+        let pages = pages_of_all(rows);
         if pages == 0 {
             return Ok(());
         }
@@ -42,6 +42,7 @@ impl LogBlockReader {
         let mut used = vec![vec![false; self.opened.columns.len()]; GROUP_PAGES as usize];
         for (page, number) in templates {
             if let Some(template) = self.opened.templates.get(number) {
+                self.check_templates([template])?;
                 self.mark_needed(template, needs, &mut used[page]);
             }
         }

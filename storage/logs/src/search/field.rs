@@ -244,6 +244,7 @@ impl FieldSearch {
     fn in_text(&self, line: &Line, block: &LogBlockReader) -> Option<Vec<usize>> {
         let looks_at = match &self.source {
             FieldSource::Metadata => return Some(Vec::new()),
+            _ if !line.is_valid() => return None,
             FieldSource::Pairs(looks_at) => Some(looks_at),
             FieldSource::Text => None,
         };
@@ -405,6 +406,9 @@ impl LogBlockReader {
         search: &Arc<FieldSearch>,
         stats: &ReadStats,
     ) -> Result<FieldCandidates> {
+        if search.in_lines.is_some() {
+            self.check_templates(&*self.opened.templates)?;
+        }
         let mut found = Lookup::run(self, stats, |lookup| self.find_field(search, lookup)).await?;
         if let Some(mention) = &search.mention {
             found.mentions = Some(Mentions::find(mention, self, stats).await?);
@@ -451,8 +455,7 @@ impl LogBlockReader {
         field: &FieldCandidates,
         stats: &ReadStats,
     ) -> Result<Option<Vec<u32>>> {
-        let pages =
-            rows.iter().map(read::pages_of).fold(0, |all, own| all | own) & field.pages.of_group(group);
+        let pages = read::pages_of_all(rows) & field.pages.of_group(group);
         let (mut found, mut leaves) = (Vec::new(), Vec::new());
         if field.needs_templates {
             let templates = self.load(group, pages, &[TEMPLATE], stats).await?.remove(0);
