@@ -22,7 +22,6 @@ use sextant_storage_logs::{AnyText, LogNeeds, Run};
 
 use crate::{
     LogError, LogView,
-    fields::required_fields,
     plan::Required,
     scan::{Pauses, Queue, Scan, Stored, Unit, Visitor, known_bound},
     sieve::Sieve,
@@ -156,9 +155,7 @@ impl LogView {
         let scan = Scan {
             filters: Self::compiling(&memory, || Pipeline::new(&rest, all))??.take_filters(),
             first: (!rest.iter().any(may_drop)).then_some((options.limit, options.direction)),
-            contains: [&required.texts[..], hints].concat(),
-            fields: required_fields(&expr.stages),
-            ..Scan::new(expr.matchers.clone(), (options.start_ns, options.end_ns.saturating_sub(1)))
+            ..Scan::of(expr, &required, hints, (options.start_ns, options.end_ns.saturating_sub(1)))
         };
         let is_empty = options.limit == 0 || options.end_ns <= options.start_ns;
         let units = if is_empty { Vec::new() } else { self.units(&scan).await? };

@@ -18,7 +18,6 @@ use sextant_storage_logs::{LinePatterns, LogNeeds, MetadataBuf};
 use self::filter::Filter;
 use crate::{
     LogError, LogView,
-    fields::required_fields,
     lines::drops_lines,
     plan::Required,
     scan::{Pauses, Recent, Scan, Stored, Unit},
@@ -216,11 +215,7 @@ impl LogView {
         let stages: &[Stage] = if drops_lines(expr) { &expr.stages } else { &[] };
         let (options, memory) = (PipelineOptions { unwrap: None, labels: LabelUse::All }, self.charge());
         let pipeline = Self::compiling(&memory, || Pipeline::new(stages, options.clone()))??;
-        let scan = Scan {
-            contains: Required::new(stages).texts,
-            fields: required_fields(stages),
-            ..Scan::new(expr.matchers.clone(), range)
-        };
+        let scan = Scan::of(expr, &Required::new(&expr.stages), &[], range);
         self.count_patterns(scan, (!stages.is_empty()).then_some(&pipeline), step_ns, limit).await
     }
 

@@ -23,7 +23,6 @@ use self::needs::{Compiled, only_compares_text};
 use crate::{
     LogError, LogView,
     alike::{Alike, Outcome, wanted_values},
-    fields::required_fields,
     plan::{Required, keeps_all},
     scan::{PartialRows, PartialVisitor, Pauses, Queue, Scan, Stored, Unit, Visitor},
 };
@@ -63,13 +62,11 @@ impl LogView {
             (Pipeline::without_text(&leaf.log.stages, options)?, is_less.then_some(left))
         };
         let scan = Scan {
-            contains: [&required.texts[..], hints].concat(),
-            fields: required_fields(&leaf.log.stages),
             text: leaf.needs_text || pipeline.needs_text(),
             filters,
             labels: pipeline.stream_labels().filter(|_| only_compares_text(leaf)),
             joins_runs: !leaf.needs_text,
-            ..Scan::new(leaf.log.matchers.clone(), (leaf.from_ns.saturating_add(1), leaf.to_ns))
+            ..Scan::of(&leaf.log, &required, hints, (leaf.from_ns.saturating_add(1), leaf.to_ns))
         };
         Ok(SampleScan {
             scan,

@@ -18,6 +18,7 @@ use std::{
 };
 
 use futures::FutureExt;
+use sextant_logql::LogExpr;
 use sextant_model::{Labels, LineFilter, Matcher};
 use sextant_promql_eval::MemoryCharge;
 use sextant_shard::{LogHints, LogSelect};
@@ -33,7 +34,8 @@ pub(crate) use self::{
 };
 use crate::{
     Direction, LogError, LogView,
-    fields::spellings,
+    fields::{required_fields, spellings},
+    plan::Required,
     view::{TENANT_LABEL, TenantView},
 };
 
@@ -77,6 +79,15 @@ impl Scan {
             first: None,
             labels: None,
             joins_runs: false,
+        }
+    }
+
+    /// Like [`Self::new`], but it may skip lines that lack what the stages require, or one of the `hints`.
+    pub(crate) fn of(expr: &LogExpr, required: &Required, hints: &[AnyText], range: (i64, i64)) -> Self {
+        Self {
+            contains: [&required.texts[..], hints].concat(),
+            fields: required_fields(&expr.stages),
+            ..Self::new(expr.matchers.clone(), range)
         }
     }
 

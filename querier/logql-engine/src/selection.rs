@@ -11,8 +11,8 @@ use sextant_promql_eval::EvalError;
 use sextant_storage_logs::{AnyText, LogNeeds};
 
 use crate::{
-    Direction, LineScan, LinesOptions, LogError, LogView, RowScan, SampleScan, Scan, fields::required_fields,
-    plan::Required, rows::RowFilter,
+    Direction, LineScan, LinesOptions, LogError, LogView, RowScan, SampleScan, Scan, plan::Required,
+    rows::RowFilter,
 };
 
 /// The lines that a scan returns.
@@ -31,13 +31,7 @@ pub struct LineSelection {
 impl LineSelection {
     /// What the indexes are searched for.
     pub fn scan(&self) -> Scan {
-        let mut contains = Required::new(&self.stages).texts;
-        contains.extend(self.hints.iter().cloned());
-        Scan {
-            contains,
-            fields: required_fields(&self.stages),
-            ..Scan::new(self.matchers.clone(), self.range)
-        }
+        Scan::of(&self.expr(), &Required::new(&self.stages), &self.hints, self.range)
     }
 
     fn expr(&self) -> LogExpr {

@@ -133,7 +133,7 @@ impl LogBlockReader {
         others
     }
 
-    /// Pairs `runs` with the row groups and runs of `earlier` that have the same stream at the same time.
+    /// Pairs `runs` with the row groups and runs of `earlier` that have the same stream at the same time, in the order of `others`.
     fn overlapping<'a>(
         &self,
         runs: &'a [Run],
@@ -141,21 +141,20 @@ impl LogBlockReader {
         others: &[usize],
     ) -> Result<Vec<(&'a Run, usize, &'a Run)>> {
         // Labels cost more than times, and consecutive blocks overlap only at their edges.
-        let meets = |run: &Run, (min_ns, max_ns): (i64, i64)| run.min_ns <= max_ns && min_ns <= run.max_ns;
         let hull = |all: (i64, i64), own: (i64, i64)| (all.0.min(own.0), all.1.max(own.1));
         let theirs =
             others.iter().map(|group| &earlier.groups()[*group]).map(|group| (group.min_ns, group.max_ns));
         let Some(theirs) = theirs.reduce(hull) else { return Ok(Vec::new()) };
-        let runs = runs.iter().filter(|run| meets(run, theirs));
+        let runs = runs.iter().filter(|run| run.overlaps(theirs));
         let Some(times) = runs.clone().map(|run| (run.min_ns, run.max_ns)).reduce(hull) else {
             return Ok(Vec::new());
         };
         let own = runs.map(|run| Ok((self.labels(run.stream)?, run)));
         let (own, mut pairs): (HashMap<&Labels, &Run>, _) = (own.collect::<Result<_>>()?, Vec::new());
         for &group in others {
-            for other in earlier.groups()[group].runs.iter().filter(|other| meets(other, times)) {
+            for other in earlier.groups()[group].runs.iter().filter(|other| other.overlaps(times)) {
                 let run = own.get(earlier.labels(other.stream)?);
-                let run = run.filter(|run| meets(run, (other.min_ns, other.max_ns)));
+                let run = run.filter(|run| run.overlaps((other.min_ns, other.max_ns)));
                 pairs.extend(run.map(|run| (*run, group, other)));
             }
         }
@@ -171,12 +170,12 @@ impl LogBlockReader {
         stats: &ReadStats,
     ) -> Result<Vec<Duplicate>> {
         let pairs = self.overlapping(runs, earlier, others)?;
-        let (mut overlapping, mut found) =
-            (Vec::from_iter(pairs.into_iter().map(|(run, ..)| run)), Vec::new());
+        let (mut overlapping, mut found) = (Vec::from_iter(pairs.iter().map(|(run, ..)| *run)), Vec::new());
         overlapping.sort_unstable_by_key(|run| run.start);
         overlapping.dedup();
         let times = self.times(group, &overlapping, stats).await?;
-        for &other in others {
+        for &other in others.iter().filter(|other| pairs.binary_search_by_key(*other, |pair| pair.1).is_ok())
+        {
             let streams = earlier.same_time(other, &times, stats).await?;
             let spans = single_rows(streams.iter().flat_map(|s| &s.rows));
             let Some(rows) = self.read_whole(group, &spans, stats).await? else { continue };

@@ -56,6 +56,12 @@ impl Run {
         self.start..self.start + self.rows
     }
 
+    /// Whether its times overlap an inclusive range of nanoseconds.
+    #[inline]
+    pub fn overlaps(&self, (min_ns, max_ns): (i64, i64)) -> bool {
+        self.min_ns <= max_ns && min_ns <= self.max_ns
+    }
+
     /// Adds the sizes and times of another run.
     #[inline]
     pub fn extend(&mut self, other: &Self) {

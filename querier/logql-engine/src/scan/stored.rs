@@ -53,6 +53,7 @@ impl Stored {
         group: usize,
     ) -> Self {
         let range = of.scan.range;
+        // Whether a row is deleted depends on its stream.
         let joined =
             (of.scan.joins_runs && block.skips_nothing()).then(|| found.joined_runs(group, range)).flatten();
         let is_joined = joined.is_some();
@@ -224,7 +225,7 @@ impl Stored {
             return Ok((wanted, needs));
         }
         let (first, last) = visitor.range();
-        for run in self.runs.iter().filter(|run| run.min_ns <= last && first <= run.max_ns) {
+        for run in self.runs.iter().filter(|run| run.overlaps((first, last))) {
             if let Some(own) = visitor.wants(self, run)? {
                 needs.text |= own.text;
                 needs.metadata |= own.metadata;

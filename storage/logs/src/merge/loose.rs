@@ -55,7 +55,7 @@ impl Loose {
     pub fn overlaps(&self, runs: &[Run], streams: &[u32]) -> bool {
         runs.iter().any(|run| {
             let times = self.times[streams[run.stream as usize] as usize];
-            times.is_some_and(|(min_ns, max_ns)| min_ns <= run.max_ns && run.min_ns <= max_ns)
+            times.is_some_and(|times| run.overlaps(times))
         })
     }
 

@@ -45,7 +45,7 @@ impl OpenBlock {
         let (scan, stats, retention) = (&of.scan, &of.view.stats.read, &of.of_tenant.retention);
         let in_scope = of.of_tenant.in_scope(&block)?;
         let is_read = |stream: u32| in_scope.has(stream);
-        let (mut by_fields, mut by_text, mut kinds) = (Vec::new(), None, None);
+        let (mut by_fields, mut by_text) = (Vec::new(), None);
         if (0..block.stream_count() as u32).any(is_read) {
             let first_ns = scan.range.0.max(block.meta().min_t.saturating_mul(1_000_000));
             if retention.affects(first_ns) {
@@ -79,16 +79,9 @@ impl OpenBlock {
             } else if !scan.contains.is_empty() || !scan.filters.is_empty() {
                 by_text = Some(block.candidates(&of.search, stats).await?);
             }
-            // A search for an id rules out most blocks, whose streams are then never looked at.
-            if let Some(names) = &scan.labels
-                && block.stream_count() >= KINDS_STREAMS_MIN
-                && by_text.as_ref().is_none_or(|found| found.pages() > 0)
-            {
-                memory.grow(kinds.insert(block.stream_kinds(names)?).memory())?;
-            }
         }
-        let (by_filters, sieved, partial, columns) = Default::default();
-        Ok(Self {
+        let (kinds, by_filters, sieved, partial, columns) = Default::default();
+        let mut this = Self {
             reader: block,
             memory,
             in_scope,
@@ -99,29 +92,34 @@ impl OpenBlock {
             sieved,
             partial,
             columns,
-        })
+        };
+        // A search for an id rules out most blocks, whose streams are then never looked at.
+        if let Some(names) = &scan.labels
+            && this.reader.stream_count() >= KINDS_STREAMS_MIN
+            && (0..this.reader.groups().len()).any(|group| this.runs(group, scan.range).next().is_some())
+        {
+            this.memory.grow(this.kinds.insert(this.reader.stream_kinds(names)?).memory())?;
+        }
+        Ok(this)
     }
 
     /// The runs of a row group that may have wanted lines in a range.
-    pub fn runs(&self, group: usize, (start, end): (i64, i64)) -> impl Iterator<Item = &Run> {
+    pub fn runs(&self, group: usize, range: (i64, i64)) -> impl Iterator<Item = &Run> {
         let all = &self.reader.groups()[group].runs[..];
         // Most row groups have no candidates, so their runs are skipped.
         let may_have = self.by_text.iter().all(|c| c.has_group(group) && c.has_any(group, all))
             && self.by_fields.iter().all(|c| c.has_group(group));
         all[..if may_have { all.len() } else { 0 }].iter().filter(move |run| {
-            run.min_ns <= end
-                && run.max_ns >= start
-                && self.in_scope.has(run.stream)
-                && self.reader.deleted(run) != Deleted::All
+            run.overlaps(range) && self.in_scope.has(run.stream) && self.reader.deleted(run) != Deleted::All
         })
     }
 
     /// Like [`Self::runs`], but adjacent streams of one kind make one run, whose rows are in no order of time. Returns `None` if that
-    /// would not pay, or if rows may be deleted, which depends on their stream.
+    /// would not pay.
     pub fn joined_runs(&self, group: usize, range: (i64, i64)) -> Option<Vec<Run>> {
         let (kinds, own) = (self.kinds.as_ref()?, &self.reader.groups()[group].runs);
         let rows: usize = own.iter().map(|run| run.rows as usize).sum();
-        if rows >= own.len() * SHORT_RUN_ROWS || !self.reader.skips_nothing() {
+        if rows >= own.len() * SHORT_RUN_ROWS {
             return None;
         }
         let mut joined: Vec<Run> = Vec::new();

@@ -28,7 +28,7 @@ impl Spans {
 
     /// The rows in a range of time.
     pub fn between(runs: &[Run], times: &LogRows, range: (i64, i64)) -> Self {
-        let overlapping = runs.iter().filter(|run| run.min_ns <= range.1 && range.0 <= run.max_ns);
+        let overlapping = runs.iter().filter(|run| run.overlaps(range));
         overlapping.filter_map(|run| times.between(run, range)).collect()
     }
 
