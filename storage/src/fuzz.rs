@@ -3,7 +3,7 @@
 
 use sextant_model::TenantId;
 
-use crate::{Checksums, Manifest, manifest::Edit, store::settings};
+use crate::{Checksums, Manifest, frames::Frames, manifest::Edit, store::settings};
 
 /// The `checksums` object, also with its trailing checksum corrected so that parsing gets past it.
 pub fn checksums(bytes: &[u8]) -> bool {
@@ -11,6 +11,15 @@ pub fn checksums(bytes: &[u8]) -> bool {
     let mut whole = body.to_vec();
     whole.extend(crc32c::crc32c(body).to_le_bytes());
     Checksums::decode("fuzz", bytes).is_ok() | Checksums::decode("fuzz", &whole).is_ok()
+}
+
+/// A dictionary page in several zstd frames, after a byte with its number of entries and one with the frames that are needed.
+pub fn dictionary_frames(bytes: &[u8]) -> bool {
+    let [entries, needed, page @ ..] = bytes else { return false };
+    let Some(frames) = Frames::of(page, usize::from(*entries)) else { return false };
+    assert!(frames.numbers().all(|frame| frame < frames.count()));
+    let is_needed = Vec::from_iter((0..frames.count()).map(|frame| needed >> (frame % 8) & 1 == 1));
+    frames.decompress(&is_needed, 1 << 20).is_ok()
 }
 
 /// A manifest, as stored and as the inner object alone.

@@ -37,10 +37,10 @@ mod upload;
 mod usage;
 
 pub use block::{
-    BlockCache, BlockCacheSnapshot, BlockFiles, CacheKey, Checksums, DiskCache, Keep, Objects, ReadCharge,
-    ReadMemory, ReadOrder, ReadPlan, ReadRanges, ReadScheduler, ReadStats, ReadStatsSnapshot, ReadStep,
-    RowGroupCutter, SparseObject, bits, decompress, footer, footer_guess, footer_in, footer_with,
-    matchers_number, names, pieces,
+    BlockCache, BlockCacheSnapshot, BlockFiles, CacheKey, Checksums, DiskCache, GroupPages, Keep, Objects,
+    ReadCharge, ReadMemory, ReadOrder, ReadPlan, ReadRanges, ReadScheduler, ReadStats, ReadStatsSnapshot,
+    ReadStep, RowGroupCutter, SparseObject, bits, decompress, footer, footer_guess, footer_in, footer_with,
+    frames, matchers_number, names, pieces, row_group_range,
 };
 pub use changes::{ActivityFeed, ChangeFeed, Changes, FlushFeed, TenantDirectory};
 pub use damage::{BlockName, DamagedBlock, VerifyDepth, take_suspects};

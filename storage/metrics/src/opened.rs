@@ -1,25 +1,19 @@
 //! Metadata that every read of a block needs: checksums, table footers and the sidecar footer.
 
-use std::{ops::Range, sync::Arc};
+use std::sync::Arc;
 
-use arrow_array::RecordBatch;
+use arrow_array::{RecordBatch, RecordBatchReader};
 use arrow_schema::SchemaRef;
 use parquet::{
-    arrow::{
-        ProjectionMask,
-        arrow_reader::{
-            ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder, RowSelection,
-            RowSelectionPolicy,
-        },
-    },
+    arrow::{ProjectionMask, arrow_reader::RowSelection, parquet_to_arrow_field_levels},
     file::{
         metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData},
         statistics::Statistics,
     },
 };
 use sextant_storage::{
-    CacheKey, Checksums, Keep, Objects, ReadStats, Result, SparseObject, StorageError, footer, footer_guess,
-    names,
+    CacheKey, Checksums, GroupPages, Keep, Objects, ReadStats, Result, SparseObject, StorageError, footer,
+    footer_guess, names,
 };
 
 use super::{
@@ -150,14 +144,6 @@ async fn index_footer(objects: &Objects, sums: &Checksums, stats: &ReadStats) ->
     IndexFooter::parse(&footer, at).map(Some).ok_or_else(bad)
 }
 
-/// Returns the byte range of a row group's columns.
-pub fn row_group_range(metadata: &ParquetMetaData, group: usize) -> Range<u64> {
-    let columns = metadata.row_group(group).columns().iter().map(|c| c.byte_range());
-    let (start, end) =
-        columns.fold((u64::MAX, 0), |(s, e), (at, len)| (s.min(at), e.max(at.saturating_add(len))));
-    start.min(end)..end
-}
-
 /// Returns the minimum and maximum of an `int32` column in a row group, if it has statistics.
 pub fn int_bounds(metadata: &ParquetMetaData, group: usize, column: usize) -> Option<(i32, i32)> {
     match metadata.row_group(group).columns().get(column)?.statistics()? {
@@ -180,7 +166,7 @@ pub fn group_starts(metadata: &ParquetMetaData) -> Vec<u64> {
 /// Estimates the size of a decoded row group from its footer.
 pub fn decoded_bytes(group: &RowGroupMetaData) -> usize {
     let column_bytes = |c: &ColumnChunkMetaData| {
-        // Strings in maps are expanded; the others stay in their dictionaries.
+        // Strings in maps may be expanded; the others stay in their dictionaries.
         let strings = c.unencoded_byte_array_data_bytes().filter(|_| c.column_descr().max_rep_level() > 0);
         let bytes = c.num_values().saturating_mul(8).saturating_add(strings.unwrap_or(0));
         usize::try_from(bytes.max(c.uncompressed_size())).unwrap_or(0)
@@ -197,27 +183,30 @@ pub fn decode_group(
     columns: Option<&[&str]>,
     rows: Option<RowSelection>,
 ) -> Result<RecordBatch, String> {
-    let mut options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
-    if let Some(schema) = schema {
-        options = options.with_schema(schema);
-    }
-    let arrow = ArrowReaderMetadata::try_new(metadata.clone(), options).map_err(|e| e.to_string())?;
-    let n = usize::try_from(metadata.row_group(group).num_rows()).map_err(|e| e.to_string())?;
-    let n = rows.as_ref().map_or(n, RowSelection::row_count);
-    let mut builder = ParquetRecordBatchReaderBuilder::new_with_metadata(object, arrow)
-        .with_row_groups(vec![group])
-        .with_batch_size(n.max(1));
-    if let Some(columns) = columns {
-        let mask = ProjectionMask::columns(builder.parquet_schema(), columns.iter().copied());
-        builder = builder.with_projection(mask);
-    }
-    if let Some(rows) = rows {
-        // A mask would also decode skipped rows, whose pages may not have been fetched.
-        builder = builder.with_row_selection(rows).with_row_selection_policy(RowSelectionPolicy::Selectors);
-    }
-    let mut reader = builder.build().map_err(|e| e.to_string())?;
+    let all = metadata.file_metadata().schema_descr();
+    let is_wanted = |root: &usize| {
+        columns.is_none_or(|names| names.contains(&all.root_schema().get_fields()[*root].name()))
+    };
+    let mask = ProjectionMask::roots(all, (0..all.root_schema().get_fields().len()).filter(is_wanted));
+    let (object, rows) = (Arc::new(object), rows.as_ref());
+    let pages = GroupPages { footer: metadata, index: group, rows, object, dictionaries: None, stats: None };
+    let reader = parquet_to_arrow_field_levels(all, mask, schema.as_ref().map(|schema| schema.fields()))
+        .and_then(|columns| pages.read(&columns, usize::MAX));
+    let mut reader = reader.map_err(|e| e.to_string())?;
     match reader.next() {
         Some(batch) => batch.map_err(|e| e.to_string()),
-        None => Ok(RecordBatch::new_empty(arrow_array::RecordBatchReader::schema(&reader))),
+        None => Ok(RecordBatch::new_empty(reader.schema())),
     }
+}
+
+/// Selects some ascending rows of a row group.
+pub fn select_rows(
+    metadata: &ParquetMetaData,
+    group: usize,
+    rows: impl Iterator<Item = usize>,
+) -> RowSelection {
+    RowSelection::from_consecutive_ranges(
+        rows.map(|row| row..row + 1),
+        metadata.row_group(group).num_rows() as usize,
+    )
 }

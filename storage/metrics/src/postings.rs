@@ -12,7 +12,7 @@ use sextant_storage::{Keep, Objects, ReadScheduler, ReadStats, Result, names};
 use super::{
     index::{IndexFooter, LabelEntry, ListRef, Section, decode_posting, posting_intersects},
     opened::{Opened, group_starts},
-    series_group::SeriesGroup,
+    series_group::{SeriesGroup, SeriesRead},
 };
 
 /// Evaluates matchers on one block.
@@ -219,7 +219,8 @@ impl Postings<'_> {
             if group == self.opened.series.num_row_groups() {
                 break;
             }
-            let rows = SeriesGroup::load(self.objects, self.opened, group, self.stats).await?;
+            let rows =
+                SeriesGroup::load(self.objects, self.opened, &SeriesRead::whole(group), self.stats).await?;
             let mut keep = vec![true; rows.len()];
             for m in matchers {
                 let verdicts = rows.matching(m);

@@ -27,10 +27,9 @@ use sextant_storage::{
 use super::{
     opened::{Opened, group_starts},
     postings::Postings,
-    series_group::SeriesGroup,
+    series_group::{SeriesGroup, SeriesRead},
 };
 use crate::BlockSelect;
-use ahead::whole_group;
 use deleted::Deleted;
 pub use scan::{SAMPLE_BYTES, Scan, ScanMemory, SeriesBatch};
 pub use selection::BlockSelection;
@@ -63,9 +62,9 @@ struct Row {
 /// The selected series of a row group, whose labels are not decoded yet.
 struct Found<'a> {
     group: usize,
-    /// The id of the row group's first series.
-    first_id: u32,
+    ids: &'a [u32],
     table: &'a Arc<SeriesGroup>,
+    /// Their rows in `table`.
     rows: &'a [u32],
 }
 
@@ -162,9 +161,8 @@ impl BlockReader {
             return Ok(());
         }
         let matching = self.matching(select, stats).await?;
-        let (wanted, starts) = (self.groups_of(&matching), group_starts(&self.opened.series));
-        let plan = self.plan_groups(&wanted, CacheKey::Series, whole_group);
-        for (step, group) in wanted.into_iter().enumerate() {
+        let ((reads, plan), starts) = (self.plan_series(&matching), group_starts(&self.opened.series));
+        for (step, SeriesRead { group, .. }) in reads.into_iter().enumerate() {
             let batch: RoaringBitmap =
                 matching.range(starts[group] as u32..starts[group + 1] as u32).collect();
             let Selected { groups, rows, memory: _memory } =
@@ -233,8 +231,8 @@ impl BlockReader {
         Ok(found)
     }
 
-    async fn group(&self, group: usize, stats: &ReadStats) -> Result<Arc<SeriesGroup>> {
-        SeriesGroup::load(&self.objects, &self.opened, group, stats).await
+    async fn group(&self, read: &SeriesRead, stats: &ReadStats) -> Result<Arc<SeriesGroup>> {
+        SeriesGroup::load(&self.objects, &self.opened, read, stats).await
     }
 
     /// Calls `each` for every row group with series that may have a sample in the range, in block order.
@@ -246,26 +244,32 @@ impl BlockReader {
         mut each: impl FnMut(Found<'_>) -> Result<()> + Send,
     ) -> Result<()> {
         let starts = group_starts(&self.opened.series);
-        let (mut found, mut rows) = (0, Vec::new());
-        let wanted = self.groups_of(ids);
-        let plan = self.plan_groups(&wanted, CacheKey::Series, whole_group);
-        for (step, group) in wanted.into_iter().enumerate() {
-            let table = plan.step(step).run(self.group(group, stats)).await?;
-            let first_id = starts[group] as u32;
-            let within = table.slice(&select.slice);
+        let (mut found, mut rows, mut found_ids) = (0, Vec::new(), Vec::new());
+        let (reads, plan) = self.plan_series(ids);
+        for (step, read) in reads.iter().enumerate() {
+            let (group, table) = (read.group, plan.step(step).run(self.group(read, stats)).await?);
+            let (first_id, within) = (starts[group] as u32, table.slice(&select.slice));
             rows.clear();
-            for id in ids.range(first_id + within.start as u32..first_id + within.end as u32) {
-                let (min, max) = table.bounds((id - first_id) as usize);
+            found_ids.clear();
+            let mut add = |id: u32, row: u32| {
+                let (min, max) = table.bounds(row as usize);
                 if min <= select.end && max >= select.start && !self.deleted.wholly(id, (min, max)) {
-                    rows.push(id - first_id);
+                    rows.push(row);
+                    found_ids.push(id);
                 }
+            };
+            match &read.rows {
+                Some(own) => within.for_each(|row| add(first_id + own[row], row as u32)),
+                None => ids
+                    .range(first_id + within.start as u32..first_id + within.end as u32)
+                    .for_each(|id| add(id, id - first_id)),
             }
             found += rows.len();
             if found > select.limits.series_max {
                 return Err(StorageError::Limit { what: "series", limit: select.limits.series_max });
             }
             if !rows.is_empty() {
-                each(Found { group, first_id, table: &table, rows: &rows })?;
+                each(Found { group, ids: &found_ids, table: &table, rows: &rows })?;
             }
         }
         Ok(())
@@ -276,7 +280,7 @@ impl BlockReader {
         let mut groups: Vec<Option<Arc<SeriesGroup>>> = vec![None; self.opened.series.num_row_groups()];
         let (mut rows, mut scratch) = (Vec::<Row>::new(), Vec::new());
         let (mut memory, mut bytes) = (self.objects.charge(), 0);
-        let take = |Found { group, first_id, table, rows: found }: Found<'_>| {
+        let take = |Found { group, ids, table, rows: found }: Found<'_>| {
             // Holding a whole row group for a few of its series would make memory follow the block instead of the result.
             let header_bytes = table.header_bytes(found);
             let is_copied = header_bytes < table.bytes / 2;
@@ -293,7 +297,7 @@ impl BlockReader {
                 bytes += labels.as_bytes().len();
                 memory.follow(bytes)?;
                 let held_row = if is_copied { position } else { row as usize };
-                rows.push(Row { id: first_id + row, group, row: held_row, labels });
+                rows.push(Row { id: ids[position], group, row: held_row, labels });
             }
             memory.grow_to(bytes)
         };

@@ -275,24 +275,30 @@ fn gcd(mut a: u64, mut b: u64) -> u64 {
     a
 }
 
-/// Reconstructs the values at positions `from..from + out.len()`. `stored` holds the residuals from position 0 through
-/// the last one requested, or nothing for [`Class::None`].
-pub fn rebuild<T: Copy + Into<i64>>(scale: &Scale, stored: Option<&[T]>, from: usize, out: &mut [f64]) {
+/// Reconstructs the values at positions `from..from + out.len()`. `stored` holds the residuals from any earlier position through
+/// the last one requested, or nothing for [`Class::None`]. `earlier` is the sum of the residuals before those.
+pub fn rebuild<T: Copy + Into<i64>>(
+    scale: &Scale,
+    stored: Option<&[T]>,
+    earlier: i64,
+    from: usize,
+    out: &mut [f64],
+) {
+    let (before, rest) = stored.map_or((&[][..], None), |r| {
+        let (before, rest) = r.split_at(r.len().saturating_sub(out.len()));
+        (before, Some(rest))
+    });
     if scale.order == 0 {
-        match stored {
+        match rest {
             None => out.fill(scale.base as f64),
             Some(r) => {
-                for (o, &r) in out.iter_mut().zip(r.get(from..).unwrap_or_default()) {
+                for (o, &r) in out.iter_mut().zip(r) {
                     *o = scale.base.wrapping_add(scale.mult.wrapping_mul(r.into())) as f64;
                 }
             }
         }
     } else {
-        let (before, rest) = stored.map_or((&[][..], None), |r| {
-            let (before, rest) = r.split_at(from.min(r.len()));
-            (before, Some(rest))
-        });
-        let skipped: i64 = before.iter().fold(0i64, |sum, &r| sum.wrapping_add(r.into()));
+        let skipped: i64 = before.iter().fold(earlier, |sum, &r| sum.wrapping_add(r.into()));
         let start = scale
             .first
             .wrapping_add(scale.base.wrapping_mul(from as i64 - 1))
@@ -377,7 +383,7 @@ mod tests {
         for from in 0..=v.len() {
             for to in [from, v.len(), (from + v.len()) / 2] {
                 let mut out = vec![7.5; to.saturating_sub(from)];
-                rebuild(&scale, stored.map(|s| &s[..to.max(from)]), from, &mut out);
+                rebuild(&scale, stored.map(|s| &s[..to.max(from)]), 0, from, &mut out);
                 let want: Vec<u64> = v[from..from + out.len()].iter().map(|x| x.to_bits()).collect();
                 assert_eq!(
                     out.iter().map(|x| x.to_bits()).collect::<Vec<_>>(),

@@ -4,34 +4,38 @@ use std::{ops::Range, sync::Arc};
 
 use arrow_array::{
     Array, ArrayRef, DictionaryArray, Float64Array, Int32Array, Int64Array, ListArray, MapArray, RecordBatch,
-    StringArray, UInt32Array, types::Int32Type,
+    StringArray, UInt32Array, cast::AsArray, types::Int32Type,
 };
+use arrow_buffer::OffsetBuffer;
 use arrow_schema::{DataType, Field, Schema, SchemaRef};
-use arrow_select::take::take;
+use arrow_select::{dictionary::garbage_collect_dictionary, take::take};
 use parquet::{arrow::parquet_to_arrow_schema, file::metadata::ParquetMetaData};
 use sextant_model::{Labels, METRIC_NAME, Matcher, MetricMetadata, MetricType};
 use sextant_shard::LabelSlice;
-use sextant_storage::{CacheKey, Keep, Objects, ReadStats, Result, names};
+use sextant_storage::{CacheKey, Keep, Objects, ReadStats, Result, names, row_group_range};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
-    opened::{Opened, decode_group, decoded_bytes, row_group_range},
+    opened::{Opened, decode_group, decoded_bytes, select_rows},
+    pages::Column,
     scale::Scale,
-    tables::LABEL_PREFIX,
+    tables::{LABEL_PREFIX, SUM_SAMPLES, SUMS, string_map_of},
 };
 
 /// The memory of [`SeriesGroup::headers`]: that of its arrays, and of each row apart from the items of its lists.
 const HEADERS_BYTES: usize = 8 << 10;
 const HEADER_ROW_BYTES: usize = 128;
 
-/// A decoded row group of the series table.
+/// The decoded rows of a row group of the series table.
 pub struct SeriesGroup {
     /// Its size in memory.
     pub(super) bytes: usize,
     /// Columns for the metric name and frequent labels, sorted by label name.
     labels: Vec<LabelColumn>,
-    rest: MapArray,
-    rest_keys: StringArray,
-    rest_values: StringArray,
+    /// The other labels of each row are a range of these names and values.
+    rest: OffsetBuffer<i32>,
+    rest_keys: Texts,
+    rest_values: Texts,
     /// Whether block order (metric name first) equals label order in this group.
     pub(super) is_ordered: bool,
     min_ts: Int64Array,
@@ -53,45 +57,109 @@ pub struct SeriesGroup {
     rv: (ListArray, Int64Array),
     si: (ListArray, Int32Array),
     sv: (ListArray, Int64Array),
+    /// Only a block with long counters has it.
+    sums: Option<(ListArray, Int64Array)>,
     hn: Int32Array,
     hoff: Int64Array,
-    metric_type: DictionaryArray<Int32Type>,
-    help: DictionaryArray<Int32Type>,
-    unit: DictionaryArray<Int32Type>,
+    metric_type: Texts,
+    help: Texts,
+    unit: Texts,
+}
+
+struct LabelColumn {
+    name: String,
+    texts: Texts,
 }
 
 /// A dictionary column.
-struct LabelColumn {
-    name: String,
+#[derive(Clone)]
+struct Texts {
     keys: Int32Array,
     values: StringArray,
 }
 
+impl Texts {
+    /// The dictionary of a part of a row group also has the values of the other rows, which are dropped.
+    fn of(column: &ArrayRef, is_part: bool) -> Option<Self> {
+        let column: &DictionaryArray<Int32Type> = column.as_dictionary_opt()?;
+        let column = if is_part { &garbage_collect_dictionary(column).ok()? } else { column };
+        Some(Self { keys: column.keys().clone(), values: column.values().as_string_opt()?.clone() })
+    }
+
+    fn absent(rows: usize) -> Self {
+        Self { keys: Int32Array::new_null(rows), values: StringArray::new_null(0) }
+    }
+
+    #[inline]
+    fn get(&self, row: usize) -> Option<&str> {
+        self.keys.is_valid(row).then(|| self.value(row))
+    }
+
+    #[inline]
+    fn value(&self, row: usize) -> &str {
+        self.values.value(self.keys.value(row) as usize)
+    }
+
+    fn bytes(&self) -> usize {
+        self.keys.get_array_memory_size() + self.values.get_array_memory_size()
+    }
+}
+
+/// The rows of a row group that are decoded and cached together.
+#[derive(Clone)]
+pub struct SeriesRead {
+    pub group: usize,
+    /// Ascending. `None` is all.
+    pub rows: Option<Vec<u32>>,
+}
+
+impl SeriesRead {
+    pub fn whole(group: usize) -> Self {
+        Self { group, rows: None }
+    }
+
+    pub fn key(&self, objects: &Objects) -> CacheKey {
+        let (block, group) = (objects.meta().id, self.group as u32);
+        self.rows.as_ref().map_or(CacheKey::Series(block, group), |rows| {
+            CacheKey::SeriesRows(
+                block,
+                group,
+                xxh3_128(&Vec::from_iter(rows.iter().flat_map(|row| row.to_le_bytes()))),
+            )
+        })
+    }
+}
+
 impl SeriesGroup {
-    /// Returns the group from the cache, or reads it.
+    /// Returns the rows from the cache, or reads them.
     pub async fn load(
         objects: &Objects,
         opened: &Opened,
-        group: usize,
+        read: &SeriesRead,
         stats: &ReadStats,
     ) -> Result<Arc<Self>> {
-        let key = CacheKey::Series(objects.meta().id, group as u32);
+        let (key, group, footer) = (read.key(objects), read.group, &opened.series);
         if let Some(known) = objects.cache().parsed::<Self>(&key) {
             return Ok(known);
         }
-        let range = row_group_range(&opened.series, group);
+        let range = row_group_range(footer, group);
         // Only the parsed form is worth caching in memory.
         let object = objects.ranges(names::SERIES, &opened.sums, &[range], Keep::OnDisk, stats).await?;
         let bad = |e: String| objects.nonsense(names::SERIES, e);
-        let schema = dictionary_schema(&opened.series).map_err(bad)?;
-        let _decoding = objects.reserve(decoded_bytes(opened.series.row_group(group)))?;
-        let batch = decode_group(object, &opened.series, Some(schema), group, None, None).map_err(bad)?;
-        let parsed = Arc::new(Self::of(&batch).ok_or_else(|| bad("unexpected columns".into()))?);
+        let schema = dictionary_schema(footer).map_err(bad)?;
+        let _decoding = objects.reserve(decoded_bytes(footer.row_group(group)))?;
+        let rows =
+            read.rows.as_ref().map(|rows| select_rows(footer, group, rows.iter().map(|&row| row as usize)));
+        let columns = columns_in_use(footer, group);
+        let batch = decode_group(object, footer, Some(schema), group, Some(&columns), rows).map_err(bad)?;
+        let count = read.rows.as_ref().map_or(footer.row_group(group).num_rows() as usize, Vec::len);
+        let parsed = Self::of(&batch, read.rows.is_some()).filter(|parsed| parsed.len() == count);
+        let parsed = Arc::new(parsed.ok_or_else(|| bad("unexpected columns".into()))?);
         objects.cache().put_parsed(key, parsed.clone(), parsed.bytes);
         Ok(parsed)
     }
 
-    pub(super) fn of(batch: &RecordBatch) -> Option<Self> {
+    pub(super) fn of(batch: &RecordBatch, is_part: bool) -> Option<Self> {
         fn get<T: Clone + 'static>(batch: &RecordBatch, name: &str) -> Option<T> {
             batch.column_by_name(name)?.as_any().downcast_ref::<T>().cloned()
         }
@@ -109,25 +177,39 @@ impl SeriesGroup {
             } else {
                 continue;
             };
-            let column = column.as_any().downcast_ref::<DictionaryArray<Int32Type>>()?;
-            let values = column.values().as_any().downcast_ref::<StringArray>()?.clone();
-            labels.push(LabelColumn { name: label.to_owned(), keys: column.keys().clone(), values });
+            labels.push(LabelColumn { name: label.to_owned(), texts: Texts::of(column, is_part)? });
         }
         labels.sort_by(|a, b| a.name.cmp(&b.name));
         let rest: MapArray = get(batch, "labels")?;
-        let text = |a: &ArrayRef| a.as_any().downcast_ref::<StringArray>().cloned();
-        let rest_keys = text(rest.keys())?;
+        let (rest_keys, rest_values) = (Texts::of(rest.keys(), is_part)?, Texts::of(rest.values(), is_part)?);
         // Every series has a metric name, and no label sorts before it.
-        let is_ordered = labels.first().is_some_and(|LabelColumn { name, keys, values }| {
+        let is_ordered = labels.first().is_some_and(|LabelColumn { name, texts: Texts { keys, values } }| {
             *name == METRIC_NAME && keys.null_count() == 0 && values.iter().all(|n| n != Some(""))
-        }) && rest_keys.iter().flatten().all(|name| name > METRIC_NAME);
+        }) && rest_keys.values.iter().flatten().all(|name| name > METRIC_NAME);
+        let texts = |name| Texts::of(batch.column_by_name(name)?, is_part);
+        let (metric_type, help, unit) = (texts("metric_type")?, texts("help")?, texts("unit")?);
+        let all_texts = labels.iter().map(|label| &label.texts).chain([
+            &rest_keys,
+            &rest_values,
+            &metric_type,
+            &help,
+            &unit,
+        ]);
+        let numbers = batch
+            .columns()
+            .iter()
+            .filter(|column| !matches!(column.data_type(), DataType::Dictionary(..) | DataType::Map(..)));
         Some(Self {
-            bytes: batch.get_array_memory_size(),
+            bytes: all_texts
+                .map(Texts::bytes)
+                .chain(numbers.map(|column| column.get_array_memory_size()))
+                .sum::<usize>()
+                + size_of_val(&rest.offsets()[..]),
             labels,
+            rest: rest.offsets().clone(),
             rest_keys,
+            rest_values,
             is_ordered,
-            rest_values: text(rest.values())?,
-            rest,
             min_ts: get(batch, "min_ts")?,
             max_ts: get(batch, "max_ts")?,
             target: get(batch, "target")?,
@@ -147,11 +229,12 @@ impl SeriesGroup {
             rv: list(batch, "rv")?,
             si: list(batch, "si")?,
             sv: list(batch, "sv")?,
+            sums: list(batch, SUMS),
             hn: get(batch, "hn")?,
             hoff: get(batch, "hoff")?,
-            metric_type: get(batch, "metric_type")?,
-            help: get(batch, "help")?,
-            unit: get(batch, "unit")?,
+            metric_type,
+            help,
+            unit,
         })
     }
 
@@ -162,10 +245,12 @@ impl SeriesGroup {
             if lists.values().is_empty() {
                 return 0;
             }
-            let items: usize = rows.iter().map(|&row| range(lists, row as usize).len()).sum();
+            let items: usize = rows.iter().map(|&row| range(lists.offsets(), row as usize).len()).sum();
             items * lists.value_type().primitive_width().unwrap_or(8)
         };
-        HEADERS_BYTES + rows.len() * HEADER_ROW_BYTES + lists.into_iter().map(item_bytes).sum::<usize>()
+        HEADERS_BYTES
+            + rows.len() * HEADER_ROW_BYTES
+            + lists.into_iter().chain(self.sums.as_ref().map(|sums| &sums.0)).map(item_bytes).sum::<usize>()
     }
 
     /// A copy of some rows that has only what their samples are read with: no labels, help or unit.
@@ -180,16 +265,12 @@ impl SeriesGroup {
         }
         let bytes = self.header_bytes(rows);
         let rows = &UInt32Array::from_iter_values(rows.iter().copied());
-        let no_texts = StringArray::new_null(0);
-        let absent =
-            DictionaryArray::try_new(Int32Array::new_null(rows.len()), Arc::new(no_texts.clone())).ok()?;
-        let rest = arrow_array::new_null_array(self.rest.data_type(), rows.len());
         Some(Self {
             bytes,
             labels: Vec::new(),
-            rest: rest.as_any().downcast_ref::<MapArray>()?.clone(),
-            rest_keys: no_texts.clone(),
-            rest_values: no_texts,
+            rest: OffsetBuffer::new_zeroed(rows.len()),
+            rest_keys: Texts::absent(0),
+            rest_values: Texts::absent(0),
             is_ordered: self.is_ordered,
             min_ts: pick(&self.min_ts, rows)?,
             max_ts: pick(&self.max_ts, rows)?,
@@ -210,11 +291,15 @@ impl SeriesGroup {
             rv: list(&self.rv.0, rows)?,
             si: list(&self.si.0, rows)?,
             sv: list(&self.sv.0, rows)?,
+            sums: self.sums.as_ref().and_then(|sums| list(&sums.0, rows)),
             hn: pick(&self.hn, rows)?,
             hoff: pick(&self.hoff, rows)?,
-            metric_type: pick(&self.metric_type, rows)?,
-            help: absent.clone(),
-            unit: absent,
+            metric_type: Texts {
+                keys: pick(&self.metric_type.keys, rows)?,
+                values: self.metric_type.values.clone(),
+            },
+            help: Texts::absent(rows.len()),
+            unit: Texts::absent(rows.len()),
         })
     }
 
@@ -245,7 +330,7 @@ impl SeriesGroup {
 
     /// Explicit grid positions, if they are not contiguous.
     pub fn positions(&self, row: usize) -> Option<&[i32]> {
-        (!self.idx.0.is_null(row)).then(|| &self.idx.1.values()[range(&self.idx.0, row)])
+        (!self.idx.0.is_null(row)).then(|| &self.idx.1.values()[range(self.idx.0.offsets(), row)])
     }
 
     /// The `enc` column.
@@ -271,17 +356,28 @@ impl SeriesGroup {
             base: self.base.value(row),
             mult: self.mult.value(row),
             div: self.div.value(row),
-            odd_at: self.xi.1.values()[range(&self.xi.0, row)].to_vec(),
-            odd: self.xv.1.values()[range(&self.xv.0, row)].to_vec(),
-            drop_at: self.ri.1.values()[range(&self.ri.0, row)].to_vec(),
-            drop: self.rv.1.values()[range(&self.rv.0, row)].to_vec(),
+            odd_at: self.xi.1.values()[range(self.xi.0.offsets(), row)].to_vec(),
+            odd: self.xv.1.values()[range(self.xv.0.offsets(), row)].to_vec(),
+            drop_at: self.ri.1.values()[range(self.ri.0.offsets(), row)].to_vec(),
+            drop: self.rv.1.values()[range(self.rv.0.offsets(), row)].to_vec(),
         }
+    }
+
+    /// The position from which stored values are read for the samples from position `from` on, and the sum of those before it.
+    pub fn resumption(&self, row: usize, from: usize) -> (usize, i64) {
+        if self.ord.value(row) == 0 || Column::of(self.enc(row)) == Some(Column::Double) {
+            return (from, 0);
+        }
+        let sums =
+            self.sums.as_ref().map_or(&[][..], |(lists, sums)| &sums.values()[range(lists.offsets(), row)]);
+        let passed = &sums[..sums.len().min(from / SUM_SAMPLES)];
+        (passed.len() * SUM_SAMPLES, passed.last().copied().unwrap_or(0))
     }
 
     /// Start timestamps, each with the position from which it applies.
     pub fn starts(&self, row: usize) -> impl Iterator<Item = (usize, i64)> + '_ {
-        let at = &self.si.1.values()[range(&self.si.0, row)];
-        let start = &self.sv.1.values()[range(&self.sv.0, row)];
+        let at = &self.si.1.values()[range(self.si.0.offsets(), row)];
+        let start = &self.sv.1.values()[range(self.sv.0.offsets(), row)];
         at.iter().zip(start).map(|(&at, &s)| (usize::try_from(at).unwrap_or(0), s))
     }
 
@@ -289,13 +385,12 @@ impl SeriesGroup {
     pub fn labels(&self, row: usize, scratch: &mut Vec<u8>) -> Labels {
         scratch.clear();
         let mut rest = range(&self.rest, row).peekable();
-        for LabelColumn { name, keys, values } in
-            self.labels.iter().filter(|column| column.keys.is_valid(row))
+        for LabelColumn { name, texts } in self.labels.iter().filter(|column| column.texts.keys.is_valid(row))
         {
             while let Some(i) = rest.next_if(|&i| self.rest_keys.value(i) < name.as_str()) {
                 put(scratch, self.rest_keys.value(i), self.rest_values.value(i));
             }
-            put(scratch, name, values.value(keys.value(row) as usize));
+            put(scratch, name, texts.value(row));
         }
         for i in rest {
             put(scratch, self.rest_keys.value(i), self.rest_values.value(i));
@@ -323,14 +418,16 @@ impl SeriesGroup {
 
     /// The metadata of the series' metric family.
     pub fn metadata(&self, row: usize) -> Option<MetricMetadata> {
-        let metric_type = MetricType::from_name(text(&self.metric_type, row)?)?;
-        let of = |column| text(column, row).unwrap_or("").to_owned();
+        let metric_type = MetricType::from_name(self.metric_type.get(row)?)?;
+        let of = |column: &Texts| column.get(row).unwrap_or("").to_owned();
         Some(MetricMetadata { metric_type, help: of(&self.help), unit: of(&self.unit) })
     }
 
     /// Evaluates a matcher on every row. Used when there is no sidecar.
     pub fn matching(&self, matcher: &Matcher) -> Vec<bool> {
-        if let Some(column) = self.labels.iter().find(|column| column.name == matcher.name) {
+        if let Some(LabelColumn { texts: column, .. }) =
+            self.labels.iter().find(|column| column.name == matcher.name)
+        {
             let verdicts: Vec<bool> =
                 column.values.iter().map(|v| matcher.matches(v.unwrap_or(""))).collect();
             let empty = matcher.matches_empty();
@@ -347,31 +444,20 @@ impl SeriesGroup {
     }
 }
 
-fn text(column: &DictionaryArray<Int32Type>, row: usize) -> Option<&str> {
-    let values = column.values().as_any().downcast_ref::<StringArray>()?;
-    Some(values.value(column.key(row)?))
-}
-
-/// Common access to the offsets of lists and maps.
-trait Offsets {
-    fn offsets(&self) -> &[i32];
-}
-
-impl Offsets for ListArray {
-    fn offsets(&self) -> &[i32] {
-        self.value_offsets()
-    }
-}
-
-impl Offsets for MapArray {
-    fn offsets(&self) -> &[i32] {
-        self.value_offsets()
-    }
-}
-
-fn range(lists: &impl Offsets, row: usize) -> Range<usize> {
-    let offsets = lists.offsets();
+#[inline]
+fn range(offsets: &[i32], row: usize) -> Range<usize> {
     offsets[row] as usize..offsets[row + 1] as usize
+}
+
+/// The names of the columns, without the labels that no series of a row group has.
+fn columns_in_use(footer: &ParquetMetaData, group: usize) -> Vec<&str> {
+    let group = footer.row_group(group);
+    let columns = group.columns().iter().filter_map(|chunk| {
+        let name = chunk.column_path().parts().first()?.as_str();
+        let nulls = chunk.statistics().and_then(|statistics| statistics.null_count_opt());
+        (!name.starts_with(LABEL_PREFIX) || nulls != Some(group.num_rows() as u64)).then_some(name)
+    });
+    columns.collect()
 }
 
 /// Returns the table's schema with string columns as dictionaries.
@@ -384,6 +470,7 @@ pub(super) fn dictionary_schema(metadata: &ParquetMetaData) -> Result<SchemaRef,
         .iter()
         .map(|f| match f.data_type() {
             DataType::Utf8 => Arc::new(Field::new(f.name(), dictionary.clone(), f.is_nullable())),
+            DataType::Map(..) => Arc::new(Field::new(f.name(), string_map_of(&dictionary), f.is_nullable())),
             _ => f.clone(),
         })
         .collect();

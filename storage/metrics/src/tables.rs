@@ -29,8 +29,15 @@ pub const FORMAT_KEY: &str = "sextant.metrics.format";
 /// Name prefix of label columns.
 pub const LABEL_PREFIX: &str = "l_";
 
-/// The most rows per row group of the series table. Reading one series decodes a whole row group.
+/// The most rows per row group of the series table. Reading one series decompresses a whole row group.
 pub const SERIES_GROUP_ROWS: usize = 8 << 10;
+
+/// The column of the series table with a counter's running sum after every [`SUM_SAMPLES`] of its stored values.
+pub const SUMS: &str = "sums";
+pub const SUM_SAMPLES: usize = 4096;
+
+/// The column of the grid table with the last timestamp of each window.
+pub const LAST_TIME: &str = "t1";
 
 /// The type of a list column, with Parquet's standard field names.
 pub fn list(item: DataType) -> DataType {
@@ -39,15 +46,17 @@ pub fn list(item: DataType) -> DataType {
 
 /// A non-null string-to-string map.
 pub fn string_map() -> DataType {
-    let entry = Fields::from(vec![
-        Field::new("key", DataType::Utf8, false),
-        Field::new("value", DataType::Utf8, false),
-    ]);
+    string_map_of(&DataType::Utf8)
+}
+
+/// The same with strings of any type.
+pub fn string_map_of(text: &DataType) -> DataType {
+    let entry = Fields::from_iter(["key", "value"].map(|name| Field::new(name, text.clone(), false)));
     DataType::Map(Arc::new(Field::new("key_value", DataType::Struct(entry), false)), false)
 }
 
 /// The series table with columns for `labels`.
-pub fn series_schema(labels: &[String]) -> SchemaRef {
+pub fn series_schema(labels: &[String], has_sums: bool) -> SchemaRef {
     use DataType::{Float64, Int32, Int64, Utf8};
     let mut fields = vec![Field::new("name", Utf8, true)];
     fields.extend(labels.iter().map(|l| Field::new(format!("{LABEL_PREFIX}{l}"), Utf8, true)));
@@ -79,6 +88,7 @@ pub fn series_schema(labels: &[String]) -> SchemaRef {
         ("hoff", Int64, false),
     ];
     fields.extend(columns.into_iter().map(|(name, t, null)| Field::new(name, t, null)));
+    fields.extend(has_sums.then(|| Field::new(SUMS, list(Int64), true)));
     Arc::new(Schema::new(fields))
 }
 
@@ -93,14 +103,16 @@ pub fn samples_schema() -> SchemaRef {
 }
 
 /// The grid table.
-pub fn grid_schema() -> SchemaRef {
-    Arc::new(Schema::new(vec![
+pub fn grid_schema(has_last_times: bool) -> SchemaRef {
+    let mut fields = vec![
         Field::new("target", DataType::Int32, false),
         Field::new("p0", DataType::Int32, false),
         Field::new("t0", DataType::Int64, false),
         Field::new("dt", DataType::Int64, false),
         Field::new("jitter", list(DataType::Int32), false),
-    ]))
+    ];
+    fields.extend(has_last_times.then(|| Field::new(LAST_TIME, DataType::Int64, false)));
+    Arc::new(Schema::new(fields))
 }
 
 /// The histogram table.

@@ -6,6 +6,10 @@
 
 use std::collections::HashMap;
 
+use arrow_buffer::ToByteSlice;
+use sextant_model::varint;
+use xxhash_rust::xxh3::xxh3_128;
+
 /// A reference to a series' timestamps.
 #[derive(Clone, Copy, Debug)]
 pub struct TimeRef {
@@ -29,17 +33,68 @@ pub struct Window {
     pub jitter: Vec<i32>,
 }
 
+impl Window {
+    pub fn last_time(&self) -> i64 {
+        let regular = self.t0.wrapping_add((self.jitter.len() as i64 - 1).wrapping_mul(self.dt));
+        regular.wrapping_add(self.jitter.last().copied().unwrap_or(0).into())
+    }
+}
+
+/// The most positions of a window. A read of a short time range decodes only the windows that it overlaps.
+pub const WINDOW_TIMES: usize = 1024;
+
 /// Maximum number of distinct lists kept per target until the block is finished. Further series get their own target,
 /// which bounds search time and memory if a key is wrong.
 const PATTERNS_MAX: usize = 32;
+
+/// What a list takes besides its timestamps.
+const LIST_BYTES: usize = 256;
+/// An entry of [`TimeTable::by_content`], while the map grows.
+const CONTENT_BYTES: usize = 96;
+
+/// Ascending timestamps. Those of a backfill or of irregular series are rarely shared, and would take more memory than the values.
+enum List {
+    /// The change of the interval at each, as varints.
+    Packed(Box<[u8]>),
+    /// A list that others are compared with.
+    Plain(Vec<i64>),
+}
+
+impl List {
+    fn packed(t: &[i64]) -> Box<[u8]> {
+        let (mut bytes, mut last, mut step) = (Vec::with_capacity(t.len() + 16), 0i64, 0i64);
+        for &time in t {
+            let new_step = time.wrapping_sub(std::mem::replace(&mut last, time));
+            varint::put_zigzag(&mut bytes, new_step.wrapping_sub(std::mem::replace(&mut step, new_step)));
+        }
+        bytes.into()
+    }
+
+    /// Adds to `memory` if it unpacks the list.
+    fn plain(&mut self, memory: &mut usize) -> &[i64] {
+        if let Self::Packed(bytes) = self {
+            let (mut rest, mut last, mut step) = (&bytes[..], 0i64, 0i64);
+            let mut times = Vec::with_capacity(bytes.iter().filter(|byte| **byte < 0x80).count());
+            while let Some(change) = varint::get_zigzag(&mut rest) {
+                step = step.wrapping_add(change);
+                last = last.wrapping_add(step);
+                times.push(last);
+            }
+            *memory += size_of_val(&times[..]);
+            *self = Self::Plain(times);
+        }
+        if let Self::Plain(times) = self { times } else { &[] }
+    }
+}
 
 /// Collects the timestamps of the series of a block.
 #[derive(Default)]
 pub struct TimeTable {
     /// The distinct lists of each target.
-    targets: Vec<Vec<Vec<i64>>>,
+    targets: Vec<Vec<List>>,
     by_key: HashMap<u64, u32>,
-    by_content: HashMap<u64, u32>,
+    /// By the hash of a series' timestamps.
+    by_content: HashMap<u128, TimeRef>,
     memory: usize,
 }
 
@@ -47,34 +102,35 @@ impl TimeTable {
     /// Adds the timestamps of a series, which must be ascending and non-empty. `key` is as in
     /// [`crate::SeriesSource::time_key`].
     pub fn add(&mut self, key: Option<u64>, t: &[i64]) -> TimeRef {
-        if let Some(key) = key {
-            let target = *self.by_key.entry(key).or_insert_with(|| {
-                self.targets.push(Vec::new());
-                self.targets.len() as u32 - 1
-            });
-            let patterns = &mut self.targets[target as usize];
-            for (i, pattern) in patterns.iter().enumerate() {
-                if let Some(start) = position(pattern, t) {
-                    return TimeRef { target, pattern: i as u32, start };
+        let hash = xxh3_128(t.to_byte_slice());
+        if let Some(known) = self.by_content.get(&hash) {
+            return *known;
+        }
+        let added = self.add_new(key, t);
+        self.by_content.insert(hash, added);
+        self.memory += CONTENT_BYTES;
+        added
+    }
+
+    fn add_new(&mut self, key: Option<u64>, t: &[i64]) -> TimeRef {
+        let new = self.targets.len() as u32;
+        let mut target = key.map_or(new, |key| *self.by_key.entry(key).or_insert(new));
+        if let Some(lists) = self.targets.get_mut(target as usize) {
+            for (pattern, list) in (0..).zip(&mut *lists) {
+                if let Some(start) = position(list.plain(&mut self.memory), t) {
+                    return TimeRef { target, pattern, start };
                 }
             }
-            if patterns.len() < PATTERNS_MAX {
-                patterns.push(t.to_vec());
-                self.memory += list_memory(t);
-                return TimeRef { target, pattern: patterns.len() as u32 - 1, start: 0 };
-            }
+            target = if lists.len() < PATTERNS_MAX { target } else { new };
         }
-        let hash = content_hash(t);
-        if let Some(&target) = self.by_content.get(&hash)
-            && self.targets[target as usize][0] == t
-        {
-            return TimeRef { target, pattern: 0, start: 0 };
+        if target == new {
+            self.targets.push(Vec::new());
         }
-        self.targets.push(vec![t.to_vec()]);
-        self.memory += list_memory(t);
-        let target = self.targets.len() as u32 - 1;
-        self.by_content.insert(hash, target);
-        TimeRef { target, pattern: 0, start: 0 }
+        let (lists, packed) = (&mut self.targets[target as usize], List::packed(t));
+        // Its windows have 32 bits for each.
+        self.memory += LIST_BYTES + packed.len() + size_of::<i32>() * t.len();
+        lists.push(List::Packed(packed));
+        TimeRef { target, pattern: lists.len() as u32 - 1, start: 0 }
     }
 
     /// Peak memory usage in bytes.
@@ -86,8 +142,9 @@ impl TimeTable {
     pub fn finish(self) -> (Vec<Window>, Places) {
         let mut windows = Vec::new();
         let mut patterns = Vec::with_capacity(self.targets.len());
-        for (target, lists) in self.targets.into_iter().enumerate() {
-            let mut union: Vec<i64> = lists.iter().flatten().copied().collect();
+        for (target, mut lists) in self.targets.into_iter().enumerate() {
+            let lists = Vec::from_iter(lists.iter_mut().map(|list| list.plain(&mut 0)));
+            let mut union = lists.concat();
             if lists.len() > 1 {
                 union.sort_unstable();
                 union.dedup();
@@ -107,11 +164,6 @@ impl TimeTable {
         }
         (windows, Places { patterns })
     }
-}
-
-/// Memory used by a list and by the window of 32-bit jitter built from it.
-fn list_memory(t: &[i64]) -> usize {
-    256 + 12 * t.len()
 }
 
 enum Pattern {
@@ -148,10 +200,6 @@ fn position(list: &[i64], t: &[i64]) -> Option<u32> {
     (list.get(start..start + t.len())? == t).then_some(start as u32)
 }
 
-fn content_hash(t: &[i64]) -> u64 {
-    t.iter().fold(t.len() as u64, |h, &x| (h.rotate_left(23) ^ x as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15))
-}
-
 fn split(target: u32, t: &[i64], out: &mut Vec<Window>) {
     let dt = usual_distance(t);
     let before = out.len();
@@ -168,8 +216,8 @@ fn windows(target: u32, t: &[i64], dt: i64, off_max: i128, out: &mut Vec<Window>
     let mut start = 0;
     while start < t.len() {
         let regular = |i: usize| i128::from(t[start]) + (i - start) as i128 * i128::from(dt);
-        let end =
-            (start..t.len()).find(|&i| (i128::from(t[i]) - regular(i)).abs() > off_max).unwrap_or(t.len());
+        let full = t.len().min(start + WINDOW_TIMES);
+        let end = (start..full).find(|&i| (i128::from(t[i]) - regular(i)).abs() > off_max).unwrap_or(full);
         let off = |i: usize| (i128::from(t[i]) - regular(i)) as i64;
         // The first offset is 0, so the minimum is at most 0 and jitter is at most twice `off_max`.
         let low = (start..end).map(off).min().unwrap_or(0);

@@ -18,8 +18,9 @@ use sextant_storage::{BlockFiles, METRICS, Result, StorageError, names};
 use super::{
     index::write_index,
     order,
-    scale::Scaler,
+    scale::{Class, Scaler},
     source::{BlockOptions, SeriesSource},
+    tables::SUM_SAMPLES,
     times::TimeTable,
 };
 use extras::HistogramTable;
@@ -98,6 +99,8 @@ impl BlockWriter {
         let sid = self.terms.series() as i32;
         let (class, scale, stored) = self.scaler.scale(&buf.v);
         let off = self.samples.push(sid, class, stored, &buf.v)?;
+        let has_sums = scale.order == 1 && !matches!(class, Class::None | Class::V);
+        let sums = if has_sums { running_sums(stored) } else { Vec::new() };
         let first = buf.t.first().copied().into_iter().chain(buf.h.first().map(|h| h.t)).min();
         let last = buf.t.last().copied().into_iter().chain(buf.h.last().map(|h| h.t)).max();
         let string_bytes = labels.as_bytes().len() + metadata.map_or(0, |m| m.help.len() + m.unit.len());
@@ -105,7 +108,7 @@ impl BlockWriter {
         let starts = start_runs(&buf.start);
         // A row group is unpacked and copied into Arrow arrays at the end. This is too much for the other row groups.
         self.row_memory += 2 * size_of::<SeriesRow>()
-            + 48 * (starts.len() + scale.odd.len() + scale.drop.len())
+            + 48 * (starts.len() + sums.len() + scale.odd.len() + scale.drop.len())
             + exemplars.iter().map(|e| 4 * (size_of_val(e) + e.labels.as_bytes().len())).sum::<usize>();
         let (min_ts, max_ts) = (first.unwrap_or_default(), last.unwrap_or_default());
         let (earliest, latest) = self.time_range.unwrap_or((min_ts, max_ts));
@@ -119,6 +122,7 @@ impl BlockWriter {
             off,
             scale,
             starts,
+            sums,
             hn: buf.h.len() as u32,
             hoff: if buf.h.is_empty() { 0 } else { self.histograms.push(sid, &buf.h)? },
             metadata,
@@ -244,6 +248,15 @@ pub fn write_block(source: &dyn SeriesSource, options: BlockOptions) -> Result<O
         writer.push(&source.labels(i), source.time_key(i), &buf, source.exemplars(i), metadata.as_ref())?;
     }
     writer.finish()
+}
+
+/// The sum after every [`SUM_SAMPLES`] values.
+fn running_sums(stored: &[i64]) -> Vec<i64> {
+    let add = |sum: &mut i64, values: &[i64; SUM_SAMPLES]| {
+        *sum = values.iter().fold(*sum, |sum, value| sum.wrapping_add(*value));
+        Some(*sum)
+    };
+    stored.as_chunks().0.iter().scan(0, add).collect()
 }
 
 /// Run-length encodes start timestamps as (position, value) pairs. Samples before the first pair have none.

@@ -29,12 +29,14 @@ pub enum CacheKey {
     Opened(BlockId),
     /// A row group of the series table.
     Series(BlockId, u32),
+    /// A few rows of such a group, keyed by a hash of their numbers.
+    SeriesRows(BlockId, u32, u128),
     /// The labels of a selector's streams in a batch, keyed by [`matchers_number`] and the batch.
     Labels(BlockId, u128, u32),
     /// The time spans of the series in a row group.
     Spans(BlockId, u32),
-    /// A row group of the grid table, keyed by its file offset.
-    Grid(BlockId, u64),
+    /// A row group of the grid table, keyed by its file offset and the time range that was decoded.
+    Grid(BlockId, u64, Option<(i64, i64)>),
     /// The series or streams that match a set of matchers, keyed by [`matchers_number`].
     Matching(BlockId, u128),
     /// The series in a scope, by its hash.
@@ -49,8 +51,12 @@ pub enum CacheKey {
     Deleted(BlockId, TombstoneId),
     /// A row group of a rollup's runs, keyed by its file offset.
     Runs(BlockId, u64),
-    /// The symbols of a table block.
+    /// The symbols of a table block, or the footer of its stacks.
     Symbols(BlockId),
+    /// A tree of stacks.
+    Stacks(BlockId, u32),
+    /// The summary of a table's row group.
+    Summary(BlockId, u32),
     /// The header of a span block's index.
     SpanIndex(BlockId),
     /// A column of a page of spans, keyed by a hash of the column, the row group and the first row.

@@ -36,14 +36,16 @@ pub const OPENING: &str = "opening";
 
 /// The rows of a table.
 pub const ROWS: &str = "rows.parquet";
-/// The texts that the stacks of a table refer to.
+/// The trees that the stacks of a table refer to.
+pub const STACKS: &str = "stacks.parquet";
+/// The texts that the stacks of a table block of version 1 refer to.
 pub const SYMBOLS: &str = "symbols.json.zst";
 
 /// The objects that a block can do without.
 pub const COPIES: [&str; 2] = [OPENING, OUTLINE];
 
 /// Every object a block may have, except [`COPIES`]. Cache keys use the index in this list.
-pub const ALL: [&str; 16] = [
+pub const ALL: [&str; 17] = [
     SERIES, SAMPLES, GRID, HISTOGRAMS, EXEMPLARS, METADATA, INDEX, CHECKSUMS, LINES, TEMPLATES, STREAMS,
-    LINES_SQL, ROWS, SYMBOLS, RUNS, SUMMARY,
+    LINES_SQL, ROWS, SYMBOLS, RUNS, SUMMARY, STACKS,
 ];

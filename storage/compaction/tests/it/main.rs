@@ -21,6 +21,7 @@ mod read_memory;
 mod retention;
 mod rollups;
 mod round_trip;
+mod small_reads;
 mod spans;
 mod store_faults;
 mod support;

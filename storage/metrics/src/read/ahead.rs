@@ -7,14 +7,24 @@ use parquet::file::metadata::ParquetMetaData;
 use roaring::RoaringBitmap;
 use sextant_model::TenantId;
 use sextant_storage::{
-    BlockCache, BlockId, BlockMeta, CacheKey, METRICS, Objects, ReadOrder, ReadPlan, ReadRanges,
-    ReadScheduler, names, pieces::Needs,
+    BlockCache, BlockMeta, CacheKey, METRICS, Objects, ReadOrder, ReadPlan, ReadRanges, ReadScheduler, names,
+    pieces::Needs, row_group_range,
 };
 
 use super::{BlockReader, Row, shared::Groups};
-use crate::opened::{WITH_FOOTER, group_starts, row_group_range};
+use crate::{
+    BlockSelect,
+    grid::period_of,
+    opened::{WITH_FOOTER, group_starts},
+    series_group::SeriesRead,
+};
 
-pub(super) fn whole_group(footer: &ParquetMetaData, group: usize) -> Vec<Range<u64>> {
+/// A selection decodes only its own rows of a row group if it has at most one in this many. The whole group serves other selections too.
+const FEW_SERIES_SHARE: u64 = 32;
+/// A smaller row group costs little more than a few of its rows.
+const FEW_SERIES_GROUP_MIN: u64 = 2048;
+
+fn whole_group(footer: &ParquetMetaData, group: usize) -> Vec<Range<u64>> {
     vec![row_group_range(footer, group)]
 }
 
@@ -45,34 +55,64 @@ impl BlockReader {
         (0..starts.len() - 1).filter(has_any).collect()
     }
 
-    /// A step for each of some row groups of the series table. `key` names what is decoded from their `ranges`.
+    /// What is decoded of the series table for these series, and a step for each row group.
+    pub(super) fn plan_series(&self, ids: &RoaringBitmap) -> (Vec<SeriesRead>, ReadPlan) {
+        let starts = group_starts(&self.opened.series);
+        let read = |group: usize| {
+            let (own, whole) = (starts[group] as u32..starts[group + 1] as u32, SeriesRead::whole(group));
+            let size = own.len() as u64;
+            let are_few =
+                size >= FEW_SERIES_GROUP_MIN && ids.range_cardinality(own.clone()) * FEW_SERIES_SHARE <= size;
+            if !are_few || self.objects.cache().has(&whole.key(&self.objects)) {
+                return whole;
+            }
+            SeriesRead { group, rows: Some(ids.range(own.clone()).map(|id| id - own.start).collect()) }
+        };
+        let reads = Vec::from_iter(self.groups_of(ids).into_iter().map(read));
+        let plan = self.plan_groups(
+            reads.iter().map(|read| (read.group, read.key(&self.objects))).collect(),
+            whole_group,
+        );
+        (reads, plan)
+    }
+
+    /// A step for each of some row groups of the series table. Its key names what is decoded from its `ranges`.
     pub(super) fn plan_groups(
         &self,
-        groups: &[usize],
-        key: fn(BlockId, u32) -> CacheKey,
+        groups: Vec<(usize, CacheKey)>,
         ranges: fn(&ParquetMetaData, usize) -> Vec<Range<u64>>,
     ) -> ReadPlan {
-        let (objects, footer, groups) = (self.objects.clone(), self.opened.series.clone(), groups.to_vec());
+        let (objects, footer) = (self.objects.clone(), self.opened.series.clone());
         self.scheduler.plan(groups.len(), ReadOrder::Lanes(1), move |step, out| {
-            if !out.has_decoded(&objects, &key(objects.meta().id, groups[step] as u32)) {
-                out.add(&objects, names::SERIES, ranges(&footer, groups[step]));
+            let (group, key) = &groups[step];
+            if !out.has_decoded(&objects, key) {
+                out.add(&objects, names::SERIES, ranges(&footer, *group));
             }
         })
     }
 
-    pub(super) fn sample_ranges(&self, groups: &Groups, rows: &[Row], with_runs: bool, out: &mut ReadRanges) {
-        let (id, [grids, pages, histograms]) = (self.meta().id, self.needs(groups, rows));
+    pub(super) fn sample_ranges(
+        &self,
+        groups: &Groups,
+        rows: &[Row],
+        select: &BlockSelect,
+        with_runs: bool,
+        out: &mut ReadRanges,
+    ) {
+        let (id, [grids, pages, histograms]) = (self.meta().id, self.needs(groups, rows, select));
         out.add(&self.objects, names::HISTOGRAMS, histograms.ranges());
-        let mut add = |name, needs: Needs, key: fn(BlockId, u64) -> CacheKey| {
-            let missing =
-                needs.ranges().filter(|piece| !out.has_decoded(&self.objects, &key(id, piece.start)));
+        let mut add = |name, needs: Needs, key: &dyn Fn(u64) -> CacheKey| {
+            let missing = needs.ranges().filter(|piece| !out.has_decoded(&self.objects, &key(piece.start)));
             let missing: Vec<_> = missing.collect();
             out.add(&self.objects, name, missing);
         };
-        add(names::GRID, grids, CacheKey::Grid);
-        add(names::SAMPLES, pages, |id, offset| CacheKey::Page(id, offset.cast_signed()));
+        let period = period_of(self.meta(), &self.opened, select);
+        add(names::GRID, grids, &|offset| CacheKey::Grid(id, offset, period));
+        add(names::SAMPLES, pages, &|offset| CacheKey::Page(id, offset.cast_signed()));
         if with_runs {
-            add(names::RUNS, self.run_needs(rows.iter().map(|row| row.id)), CacheKey::Runs);
+            add(names::RUNS, self.run_needs(rows.iter().map(|row| row.id)), &|offset| {
+                CacheKey::Runs(id, offset)
+            });
         }
     }
 }

@@ -6,12 +6,12 @@ use arrow_array::{Array, Float64Array, Int32Array, Int64Array, MapArray, RecordB
 use roaring::RoaringBitmap;
 use sextant_model::{Exemplar, Labels, MetricMetadata, MetricType};
 use sextant_shard::{ExemplarSeries, MetadataEntry};
-use sextant_storage::{CacheKey, Keep, ReadCharge, ReadOrder, ReadStats, Result, footer_in, names};
+use sextant_storage::{Keep, ReadCharge, ReadOrder, ReadStats, Result, footer_in, names, row_group_range};
 
-use super::{BlockReader, ROW_BYTES, whole_group};
+use super::{BlockReader, ROW_BYTES};
 use crate::{
     BlockSelect,
-    opened::{decode_group, decoded_bytes, group_starts, int_bounds, row_group_range},
+    opened::{decode_group, decoded_bytes, group_starts, int_bounds},
     order,
 };
 
@@ -29,13 +29,14 @@ impl BlockReader {
         let starts = group_starts(&self.opened.series);
         let mut out = Vec::with_capacity(found.len());
         let mut scratch = Vec::new();
-        let groups = self.groups_of(&found.keys().copied().collect());
-        let (plan, mut found) =
-            (self.plan_groups(&groups, CacheKey::Series, whole_group), found.into_iter().peekable());
-        for (step, group) in groups.into_iter().enumerate() {
-            let table = plan.step(step).run(self.group(group, stats)).await?;
+        let (reads, plan) = self.plan_series(&found.keys().copied().collect());
+        let mut found = found.into_iter().peekable();
+        for (step, read) in reads.iter().enumerate() {
+            let (group, table) = (read.group, plan.step(step).run(self.group(read, stats)).await?);
             while let Some((sid, exemplars)) = found.next_if(|(sid, _)| u64::from(*sid) < starts[group + 1]) {
-                let row = (u64::from(sid) - starts[group]) as usize;
+                let row = sid - starts[group] as u32;
+                let row =
+                    read.rows.as_ref().map_or(row as usize, |rows| rows.partition_point(|own| *own < row));
                 let labels = table.labels(row, &mut scratch);
                 bytes += ROW_BYTES + labels.as_bytes().len();
                 memory.follow(bytes)?;
@@ -72,7 +73,7 @@ impl BlockReader {
             out.add(&objects, names::EXEMPLARS, [ranges[step].clone()]);
         });
         for (step, group) in groups.into_iter().enumerate() {
-            let ranges = whole_group(footer, group);
+            let ranges = [row_group_range(footer, group)];
             let read = self.objects.ranges(names::EXEMPLARS, &self.opened.sums, &ranges, keep, stats);
             let object = plan.step(step).run(read).await?;
             // It also covers the exemplars that are copied from the batch, until their size is known.

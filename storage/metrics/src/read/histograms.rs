@@ -11,12 +11,13 @@ use sextant_model::{Histogram, HistogramSample, ResetHint, SeriesSet, Span};
 use sextant_storage::{
     Keep, ReadStats, Result, SparseObject, StorageError, names,
     pieces::{Origin, Reading},
+    row_group_range,
 };
 
 use super::{BlockReader, extras::get};
 use crate::{
     BlockSelect,
-    opened::{decode_group, group_starts, row_group_range},
+    opened::{decode_group, group_starts},
 };
 
 /// Row groups that one read fetches at a time.

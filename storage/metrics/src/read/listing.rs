@@ -186,7 +186,8 @@ impl BlockReader {
         let starts = group_starts(&self.opened.series);
         let mut cut = self.groups_of(&matching);
         cut.retain(|group| !self.all_overlap(*group, select));
-        let (plan, mut present) = (self.plan_groups(&cut, CacheKey::Spans, span_ranges), (*matching).clone());
+        let keys = cut.iter().map(|&group| (group, CacheKey::Spans(self.meta().id, group as u32)));
+        let (plan, mut present) = (self.plan_groups(keys.collect(), span_ranges), (*matching).clone());
         for (step, group) in cut.into_iter().enumerate() {
             let (spans, first) = (plan.step(step).run(self.spans(group, stats)).await?, starts[group] as u32);
             for rows in spans.outside(select.start, select.end) {

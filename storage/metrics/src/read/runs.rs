@@ -6,12 +6,13 @@ use parquet::file::metadata::ParquetMetaData;
 use sextant_storage::{
     CacheKey, Keep, ReadStats, Result, names,
     pieces::{Needs, Origin, Pieces, Reading},
+    row_group_range,
 };
 
 use super::BlockReader;
 use crate::{
     SampleRun,
-    opened::{decode_group, int_bounds, row_group_range},
+    opened::{decode_group, int_bounds},
     rollup::RunGroup,
 };
 

@@ -14,13 +14,13 @@ use parquet::{
 };
 use sextant_compile_once::compile_once;
 use sextant_model::{Exemplar, HistogramSample, MetricMetadata, SeriesSet};
-use sextant_storage::{Keep, ReadStats, Result, StorageError, names};
+use sextant_storage::{Keep, ReadStats, Result, StorageError, names, row_group_range};
 
 use super::{BlockReader, Row, extras::read_exemplars};
 use crate::{
     BlockSelect,
     grid::GridGroup,
-    opened::{decode_group, decoded_bytes, group_starts, row_group_range},
+    opened::{decode_group, decoded_bytes, group_starts},
     series_group::{SeriesGroup, dictionary_schema},
 };
 
@@ -113,9 +113,9 @@ impl Scan {
                     self.memory.held / 4,
                 );
                 let Some(rows) = rows.await? else { return Ok(None) };
-                let table = SeriesGroup::of(&rows).ok_or_else(|| bad("unexpected columns".into()))?;
-                // Dictionaries cover the whole row group, however few of its rows are read.
-                (Arc::new(table), 0, rows.get_array_memory_size() <= self.memory.held / 2)
+                let table = SeriesGroup::of(&rows, true).ok_or_else(|| bad("unexpected columns".into()))?;
+                let fits = table.bytes <= self.memory.held / 2;
+                (Arc::new(table), 0, fits)
             }
         };
         let (mut batch, rows) = self.choose_rows(&table, first_row)?;

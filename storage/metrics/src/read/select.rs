@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     BlockSelect,
-    grid::GridGroup,
+    grid::{GridGroup, period_of},
     pages::{Column, Numbers, PageBody, SamplePage, Wanted},
     scale::{put_odd, rebuild},
     series_group::SeriesGroup,
@@ -66,7 +66,7 @@ impl BlockReader {
         shared: Option<&Shared>,
         stats: &ReadStats,
     ) -> Result<SeriesSet> {
-        let Reads { grids, pages, histograms, histogram_rows } = self.reads(groups, rows, shared);
+        let Reads { grids, pages, histograms, histogram_rows } = self.reads(groups, rows, select, shared);
         let mut memory = self.objects.charge();
         let (t, positions) = self.times(groups, rows, select, grids, &mut memory, stats).await?;
         let mut bytes = rows.len() * SERIES_BYTES + t.len() * (size_of::<i64>() + size_of::<f64>());
@@ -140,19 +140,20 @@ impl BlockReader {
             wanted.sort_by_key(|(grid, ..)| *grid);
         }
         let grids = Vec::from_iter(wanted.chunk_by(|a, b| a.0 == b.0).map(|series| series[0].0));
-        GridGroup::fetch(&self.objects, &self.opened, &grids, &mut reading, stats).await?;
+        let period = period_of(self.meta(), &self.opened, select);
+        GridGroup::fetch(&self.objects, &self.opened, (&grids, period), &mut reading, stats).await?;
         let samples_max = select.limits.samples_max.min(u32::MAX as usize);
         let mut times: Vec<i64> = Vec::with_capacity(estimate.min(samples_max).min(RESERVE_MAX));
         let (mut positions, mut offsets) = (vec![Range::<usize>::default(); rows.len()], vec![0; rows.len()]);
         let mut previous = 0..0;
         for series in wanted.chunk_by(|a, b| a.0 == b.0) {
-            let grid = GridGroup::get(&self.objects, &self.opened, series[0].0, &reading)?;
+            let grid = GridGroup::get(&self.objects, &self.opened, (series[0].0, period), &reading)?;
             for &(_, target, index) in series {
                 let (table, row) = (self.table_of(groups, rows[index].group)?, rows[index].row);
-                let of_target = grid.times(target).ok_or_else(|| damaged("unknown target"))?;
                 offsets[index] = times.len();
-                positions[index] = append_times(table, row, of_target, select, previous.clone(), &mut times)
-                    .ok_or_else(|| damaged("positions beyond the grid"))?;
+                positions[index] =
+                    append_times(table, row, (&grid, target), select, previous.clone(), &mut times)
+                        .ok_or_else(|| damaged("positions beyond the grid"))?;
                 if !positions[index].is_empty() {
                     previous = positions[index].clone();
                 }
@@ -189,13 +190,12 @@ impl BlockReader {
             match Column::of(table.enc(part.row)) {
                 None => {
                     let out = &mut out[part.at..part.at + part.samples.len()];
-                    rebuild::<i64>(&table.scale(part.row), None, part.samples.start, out);
+                    rebuild::<i64>(&table.scale(part.row), None, 0, part.samples.start, out);
                 }
                 Some(column) => {
-                    let off = table.offset(part.row);
-                    // Read from the start of the series, because running sums begin there. Doubles and order 0 do not
-                    // need this, but most series are counters and most reads cover a whole series.
-                    let rows = off..off.saturating_add(part.samples.end as u64);
+                    let (off, (first, _)) =
+                        (table.offset(part.row), table.resumption(part.row, part.samples.start));
+                    let rows = off.saturating_add(first as u64)..off.saturating_add(part.samples.end as u64);
                     columns[column as usize - 1].push(Wanted { rows, tag });
                 }
             }
@@ -235,13 +235,14 @@ impl BlockReader {
             let put = |tag: usize, numbers: Numbers<'_>| {
                 let part = parts.get(tag).ok_or("unknown series")?;
                 let table = groups.get(part.group).and_then(Option::as_ref).ok_or("unknown row group")?;
-                let from = part.samples.start;
+                let (from, (_, earlier)) =
+                    (part.samples.start, table.resumption(part.row, part.samples.start));
                 let out = &mut out[part.at..part.at + part.samples.len()];
                 match numbers {
-                    Numbers::Narrow(r) => rebuild(&table.scale(part.row), Some(r), from, out),
-                    Numbers::Wide(w) => rebuild(&table.scale(part.row), Some(w), from, out),
+                    Numbers::Narrow(r) => rebuild(&table.scale(part.row), Some(r), earlier, from, out),
+                    Numbers::Wide(w) => rebuild(&table.scale(part.row), Some(w), earlier, from, out),
                     Numbers::Double(v) => {
-                        out.copy_from_slice(v.get(from..).ok_or("truncated values")?);
+                        out.copy_from_slice(v);
                         put_odd(&table.scale(part.row), from, out);
                     }
                 }
@@ -258,32 +259,54 @@ impl BlockReader {
 fn append_times(
     table: &SeriesGroup,
     row: usize,
-    grid: &[i64],
+    (group, target): (&GridGroup, u32),
     select: &BlockSelect,
     previous: Range<usize>,
     out: &mut Vec<i64>,
 ) -> Option<Range<usize>> {
-    let n = table.samples(row);
+    let (n, (origin, grid)) = (table.samples(row), group.times(target));
+    // Returns the positions in `items`, which begin after `skipped` samples.
+    fn within<T>(
+        items: &[T],
+        skipped: usize,
+        time: impl Fn(&T) -> i64,
+        select: &BlockSelect,
+        guess: Range<usize>,
+    ) -> Range<usize> {
+        let from =
+            partition_near(items, guess.start.saturating_sub(skipped), |item| time(item) < select.start);
+        from..partition_near(items, guess.end.saturating_sub(skipped), |item| time(item) <= select.end)
+            .max(from)
+    }
     match table.positions(row) {
         None => {
             let first = table.first_position(row);
-            let times = grid.get(first..first.checked_add(n)?)?;
-            let from = partition_near(times, previous.start, |t| *t < select.start);
-            let to = partition_near(times, previous.end, |t| *t <= select.end).max(from);
-            out.extend_from_slice(&times[from..to]);
-            Some(from..to)
-        }
-        Some(positions) => {
-            let end = i32::try_from(grid.len()).ok()?;
-            // Without an early exit, this is vectorised.
-            if positions.len() != n || positions.iter().fold(false, |any, &p| any | (p < 0) | (p >= end)) {
+            let [start, end] =
+                [first, first.checked_add(n)?].map(|at| at.saturating_sub(origin).min(grid.len()));
+            let (times, skipped) = (&grid[start..end], origin.saturating_sub(first).min(n));
+            if times.len() != n && !group.is_part {
                 return None;
             }
-            let time = |p: &i32| grid[*p as usize];
-            let from = partition_near(positions, previous.start, |p| time(p) < select.start);
-            let to = partition_near(positions, previous.end, |p| time(p) <= select.end).max(from);
-            out.extend(positions[from..to].iter().map(time));
-            Some(from..to)
+            let own = within(times, skipped, |t| *t, select, previous);
+            out.extend_from_slice(&times[own.clone()]);
+            Some(skipped + own.start..skipped + own.end)
+        }
+        Some(all) => {
+            let (start, end) = (i32::try_from(origin).ok()?, i32::try_from(origin + grid.len()).ok()?);
+            let [skipped, until] = if group.is_part {
+                [start, end].map(|bound| all.partition_point(|p| *p < bound))
+            } else {
+                [0, n]
+            };
+            let positions = all.get(skipped..until)?;
+            // Without an early exit, this is vectorised.
+            if all.len() != n || positions.iter().fold(false, |any, &p| any | (p < start) | (p >= end)) {
+                return None;
+            }
+            let time = |p: &i32| grid[*p as usize - origin];
+            let own = within(positions, skipped, time, select, previous);
+            out.extend(positions[own.clone()].iter().map(time));
+            Some(skipped + own.start..skipped + own.end)
         }
     }
 }

@@ -157,7 +157,13 @@ impl BlockSelection {
 
     /// Adds the bytes that [`Self::read`] needs for a range of series, and optionally those of [`Self::runs`].
     pub fn ranges(&self, series: Range<usize>, with_runs: bool, out: &mut ReadRanges) {
-        self.reader.sample_ranges(&self.groups, self.rows.get(series).unwrap_or_default(), with_runs, out);
+        self.reader.sample_ranges(
+            &self.groups,
+            self.rows.get(series).unwrap_or_default(),
+            &self.select,
+            with_runs,
+            out,
+        );
     }
 
     /// Reads the runs of each series in a range of them. Only a rollup has any.
@@ -181,8 +187,9 @@ impl BlockSelection {
             return Ok(SeriesSet::new());
         }
         let memory = self.memory.as_ref().filter(|_| rows.len() < self.len());
-        let shared =
-            memory.map(|m| self.shared.get_or_init(|| self.reader.shared(&self.groups, &self.rows, m)));
+        let shared = memory.map(|m| {
+            self.shared.get_or_init(|| self.reader.shared(&self.groups, &self.rows, &self.select, m))
+        });
         let set = self.reader.samples(&self.groups, rows, &self.select, shared, stats).await?;
         ReadStats::add(&stats.series, set.len());
         ReadStats::add(&stats.samples, set.sample_count());

@@ -5,14 +5,17 @@ use std::{ops::Range, sync::Arc};
 use sextant_storage::{
     ReadMemory,
     pieces::{Needs, Pieces, Reading},
+    row_group_range,
 };
 
 use super::{BlockReader, Row, histograms::HistogramRows};
 use crate::{
+    BlockSelect,
     grid::GridGroup,
-    opened::{group_starts, row_group_range},
+    opened::group_starts,
     pages::{Column, PageBody},
     series_group::SeriesGroup,
+    tables::SUM_SAMPLES,
 };
 
 /// The row groups of the series table that a selection loaded.
@@ -44,10 +47,23 @@ fn histogram_rows(table: &SeriesGroup, row: usize) -> Option<Range<u64>> {
     (count > 0).then(|| first..first.saturating_add(count))
 }
 
+/// The positions of the stored values that a time range probably needs. The exact ones follow from the timestamps.
+fn likely_values(table: &SeriesGroup, row: usize, select: &BlockSelect) -> Range<u64> {
+    let (count, (first, last)) = (table.samples(row), table.bounds(row));
+    if count <= 4 * SUM_SAMPLES {
+        return 0..count as u64;
+    }
+    let position = |time: i64| {
+        (time.saturating_sub(first) as f64 / last.saturating_sub(first) as f64 * count as f64) as usize
+    };
+    let from = position(select.start).min(count).saturating_sub(SUM_SAMPLES / 4);
+    let to = position(select.end).saturating_add(SUM_SAMPLES / 4).clamp(from, count);
+    table.resumption(row, from).0 as u64..to as u64
+}
+
 impl BlockReader {
-    /// The pieces of the grid, sample and histogram tables that hold whole series. Which of them a time range needs is known only
-    /// once the timestamps are decoded.
-    pub(super) fn needs(&self, groups: &Groups, rows: &[Row]) -> [Needs; 3] {
+    /// The pieces of the grid, sample and histogram tables that series probably need. A read fetches any others itself.
+    pub(super) fn needs(&self, groups: &Groups, rows: &[Row], select: &BlockSelect) -> [Needs; 3] {
         let [mut grids, mut pages, mut histograms]: [Needs; 3] = Default::default();
         let opened = &self.opened;
         let histogram_groups = opened.histograms.as_ref().map(|footer| (footer, group_starts(footer)));
@@ -62,12 +78,12 @@ impl BlockReader {
                 grids.add(range.clone(), 1);
             }
             if let Some(column) = Column::of(table.enc(row)) {
-                let first = table.offset(row);
-                let values = first..first.saturating_add(table.samples(row) as u64);
+                let (offset, likely) = (table.offset(row), likely_values(table, row, select));
+                let values = offset.saturating_add(likely.start)..offset.saturating_add(likely.end);
                 for page in opened.pages.holding(column, &values) {
                     pages.add(
                         page.bytes(),
-                        (page.rows.end.min(values.end) - page.rows.start.max(first)) as usize,
+                        (page.rows.end.min(values.end) - page.rows.start.max(values.start)) as usize,
                     );
                 }
             }
@@ -80,8 +96,14 @@ impl BlockReader {
         [grids, pages, histograms]
     }
 
-    pub(super) fn shared(&self, groups: &Groups, rows: &[Row], memory: &Arc<dyn ReadMemory>) -> Shared {
-        let [grids, pages, histograms] = self.needs(groups, rows);
+    pub(super) fn shared(
+        &self,
+        groups: &Groups,
+        rows: &[Row],
+        select: &BlockSelect,
+        memory: &Arc<dyn ReadMemory>,
+    ) -> Shared {
+        let [grids, pages, histograms] = self.needs(groups, rows, select);
         let mut histogram_rows: Vec<_> =
             series(groups, rows).filter_map(|(t, row)| histogram_rows(t, row)).collect();
         histogram_rows.sort_unstable_by_key(|rows| rows.start);
@@ -94,8 +116,14 @@ impl BlockReader {
     }
 
     /// Starts a read of `rows`, which are some of the rows that `shared` was made for.
-    pub(super) fn reads<'a>(&self, groups: &Groups, rows: &[Row], shared: Option<&'a Shared>) -> Reads<'a> {
-        let [grids, pages, histograms] = self.needs(groups, rows);
+    pub(super) fn reads<'a>(
+        &self,
+        groups: &Groups,
+        rows: &[Row],
+        select: &BlockSelect,
+        shared: Option<&'a Shared>,
+    ) -> Reads<'a> {
+        let [grids, pages, histograms] = self.needs(groups, rows, select);
         Reads {
             grids: Reading::new(shared.map(|s| &s.grids), grids),
             pages: Reading::new(shared.map(|s| &s.pages), pages),

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The numbers of a row, and the lengths of its lists. A missing number is -1.
-type Numbers = [i64; 19];
+type Numbers = [i64; 20];
 
 /// One row of the series table before positions are known.
 pub struct SeriesRow {
@@ -27,6 +27,8 @@ pub struct SeriesRow {
     pub scale: Scale,
     /// Start timestamps, each with the position from which it applies.
     pub starts: Vec<(i32, i64)>,
+    /// See [`SUMS`](crate::tables::SUMS).
+    pub sums: Vec<i64>,
     pub hn: u32,
     pub hoff: u64,
     /// Index of the metadata, if any.
@@ -39,11 +41,17 @@ pub struct SeriesRows {
     groups: Vec<Vec<u8>>,
     last: Numbers,
     cutter: RowGroupCutter,
+    pub has_sums: bool,
 }
 
 impl Default for SeriesRows {
     fn default() -> Self {
-        Self { groups: Vec::new(), last: Numbers::default(), cutter: RowGroupCutter::new(SERIES_GROUP_ROWS) }
+        Self {
+            groups: Vec::new(),
+            last: Numbers::default(),
+            cutter: RowGroupCutter::new(SERIES_GROUP_ROWS),
+            has_sums: false,
+        }
     }
 }
 
@@ -65,6 +73,8 @@ impl SeriesRows {
             varint::put_zigzag(out, position.into());
             varint::put_zigzag(out, value);
         }
+        row.sums.iter().for_each(|&sum| varint::put_zigzag(out, sum));
+        self.has_sums |= !row.sums.is_empty();
         self.last = numbers;
     }
 
@@ -84,14 +94,15 @@ impl SeriesRow {
         let Scale { order, first, base, mult, div, .. } = self.scale;
         let [target, pattern, start] =
             self.time.map_or([-1; 3], |t| [t.target, t.pattern, t.start].map(i64::from));
-        let [odd, drops, starts] =
-            [self.scale.odd.len(), self.scale.drop.len(), self.starts.len()].map(|n| n as i64);
+        let [odd, drops, starts, sums] =
+            [self.scale.odd.len(), self.scale.drop.len(), self.starts.len(), self.sums.len()]
+                .map(|n| n as i64);
         let (class, off, hoff) = (self.class as i64, self.off as i64, self.hoff as i64);
         let (order, n, hn) = (order.into(), self.n.into(), self.hn.into());
         let (min_ts, max_ts, metadata) = (self.min_ts, self.max_ts, self.metadata.map_or(-1, i64::from));
         [
             first, base, mult, div, order, class, off, min_ts, max_ts, target, pattern, start, n, hn, hoff,
-            metadata, odd, drops, starts,
+            metadata, odd, drops, starts, sums,
         ]
     }
 
@@ -102,7 +113,7 @@ impl SeriesRow {
             *number = number.wrapping_add(varint::get_zigzag(rest)?);
         }
         let [first, base, mult, div, order, class, off, min_ts, max_ts, others @ ..] = *numbers;
-        let [target, pattern, start, n, hn, hoff, metadata, odd, drops, starts] = others;
+        let [target, pattern, start, n, hn, hoff, metadata, odd, drops, starts, sums] = others;
         let mut list = |length: i64| -> Option<Vec<(i32, i64)>> {
             (0..length).map(|_| Some((varint::get_zigzag(rest)? as i32, varint::get_zigzag(rest)?))).collect()
         };
@@ -119,6 +130,7 @@ impl SeriesRow {
             off: off as u64,
             scale: Scale { order: order as i32, first, base, mult, div, odd_at, odd, drop_at, drop },
             starts: list(starts)?,
+            sums: (0..sums).map(|_| varint::get_zigzag(rest)).collect::<Option<_>>()?,
             hn: hn as u32,
             hoff: hoff as u64,
             metadata: metadata.try_into().ok(),

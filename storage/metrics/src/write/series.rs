@@ -18,11 +18,13 @@ use crate::{
     lists::{Lists, Maps},
     scale::Class,
     tables::{self, TableWriter},
-    times::{Places, Window},
+    times::{Places, WINDOW_TIMES, Window},
 };
 
-/// Timestamps per row group of the grid table. Reading one series decodes a whole row group.
+/// Timestamps per row group of the grid table.
 const GRID_GROUP_TIMES: usize = 256 << 10;
+/// The page size of a grid whose windows are read by time.
+const GRID_PAGE_BYTES: usize = 64 << 10;
 
 /// Chooses the labels that get their own columns, sorted by name.
 pub fn label_columns(terms: &Terms, options: &BlockOptions) -> Vec<(String, u32)> {
@@ -52,7 +54,7 @@ fn properties(options: &BlockOptions, labels: &[(String, u32)]) -> Result<Writer
     for column in ["first", "base"] {
         b = tables::encoded(b, &[column], Encoding::BYTE_STREAM_SPLIT);
     }
-    for column in ["idx", "xi", "ri", "si"] {
+    for column in ["idx", "xi", "ri", "si", tables::SUMS] {
         b = tables::encoded(b, &[column, "list", "element"], Encoding::DELTA_BINARY_PACKED);
     }
     for (label, _) in labels {
@@ -75,7 +77,9 @@ pub fn write_series(
 ) -> Result<Bytes> {
     let labels = label_columns(terms, options);
     let names: Vec<String> = labels.iter().map(|(name, _)| name.clone()).collect();
-    let mut table = TableWriter::new(tables::series_schema(&names), properties(options, &labels)?.build())?;
+    let has_sums = rows.has_sums;
+    let mut table =
+        TableWriter::new(tables::series_schema(&names, has_sums), properties(options, &labels)?.build())?;
     let source = |(name, id)| {
         let own = labels.iter().position(|(_, label)| *label == id).map(|at| at + 1);
         LabelSource {
@@ -91,6 +95,11 @@ pub fn write_series(
         first += group.len();
         columns.extend(metadata_arrays(&group, metadata));
         columns.extend(head_arrays(&group, places, class_rows));
+        if has_sums {
+            let mut sums = Lists::<i64>::default();
+            group.iter().for_each(|row| sums.push_or_null(row.sums.iter().copied()));
+            columns.push(sums.finish::<Int64Array>(DataType::Int64, true));
+        }
         table.append_batch(&columns)?;
     }
     table.finish()
@@ -199,7 +208,12 @@ pub fn write_grid(windows: &[Window], options: &BlockOptions) -> Result<Bytes> {
     let b = tables::properties(options.zstd_level)?;
     let b = tables::encoded(b, &["jitter", "list", "element"], Encoding::BYTE_STREAM_SPLIT);
     let b = tables::encoded(b, &["t0"], Encoding::DELTA_BINARY_PACKED);
-    let mut table = TableWriter::new(tables::grid_schema(), tables::with_statistics(b, "target").build())?;
+    // A short grid is always decoded whole.
+    let is_long = windows.iter().any(|window| window.p0 as usize >= WINDOW_TIMES);
+    let b = tables::encoded(b, &[tables::LAST_TIME], Encoding::DELTA_BINARY_PACKED);
+    let b = if is_long { b.set_data_page_size_limit(GRID_PAGE_BYTES) } else { b };
+    let mut table =
+        TableWriter::new(tables::grid_schema(is_long), tables::with_statistics(b, "target").build())?;
     let mut rest = windows;
     while !rest.is_empty() {
         let mut times = 0;
@@ -215,13 +229,17 @@ pub fn write_grid(windows: &[Window], options: &BlockOptions) -> Result<Bytes> {
         rest = tail;
         let mut jitter = Lists::<i32>::default();
         group.iter().for_each(|w| jitter.push(w.jitter.iter().copied()));
-        table.append_batch(&[
+        let mut columns: Vec<ArrayRef> = vec![
             Arc::new(Int32Array::from(group.iter().map(|w| w.target as i32).collect::<Vec<_>>())),
             Arc::new(Int32Array::from(group.iter().map(|w| w.p0 as i32).collect::<Vec<_>>())),
             Arc::new(Int64Array::from(group.iter().map(|w| w.t0).collect::<Vec<_>>())),
             Arc::new(Int64Array::from(group.iter().map(|w| w.dt).collect::<Vec<_>>())),
             jitter.finish::<Int32Array>(DataType::Int32, false),
-        ])?;
+        ];
+        if is_long {
+            columns.push(Arc::new(Int64Array::from_iter_values(group.iter().map(Window::last_time))));
+        }
+        table.append_batch(&columns)?;
     }
     table.finish()
 }
