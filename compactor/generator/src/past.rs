@@ -143,7 +143,10 @@ impl Past {
         // A range excludes its start, so a zero on a whole second could be parted from its count.
         let (slot_ms, mut has_counts) = (2 * i64::from(self.rounds % SLOTS) + 1, false);
         for sets in self.sets_mut() {
-            for mut totals in sets.take_steps() {
+            // The steps of a label set are written together, so that its labels are built and sent once.
+            let mut steps = sets.take_steps();
+            steps.sort_by(|a, b| a.labels.cmp(&b.labels));
+            for mut totals in steps {
                 totals.start_ms += slot_ms;
                 sets.unwritten.push(totals);
                 has_counts = true;

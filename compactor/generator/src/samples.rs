@@ -89,7 +89,7 @@ impl Writer<'_> {
         while let Some(part) = sets.ended.rchunks(REQUEST_SETS).next() {
             let (mut series, rest) = (Vec::new(), sets.ended.len() - part.len());
             for totals in part {
-                add_series(family, totals, &LabelsBuilder::default(), t, Phase::Ended, &mut series);
+                add_series(family, &[(t, totals)], &LabelsBuilder::default(), Phase::Ended, &mut series);
             }
             self.send(family, series).await?;
             sets.ended.truncate(rest);
@@ -104,8 +104,9 @@ impl Writer<'_> {
         late.set(LATE_LABEL, "true");
         for part in unwritten[..count].chunks(REQUEST_SETS) {
             let mut series = Vec::new();
-            for totals in part {
-                add_series(family, totals, &late, totals.start_ms + 1, Phase::New, &mut series);
+            for steps in part.chunk_by(|a, b| a.labels == b.labels) {
+                let steps = Vec::from_iter(steps.iter().map(|totals| (totals.start_ms + 1, totals)));
+                add_series(family, &steps, &late, Phase::New, &mut series);
             }
             result = self.send(family, series).await;
             if result.is_err() {
@@ -113,7 +114,10 @@ impl Writer<'_> {
             }
             written += part.len();
         }
-        *unwritten = unwritten.split_off(written);
+        unwritten.drain(..written);
+        if unwritten.is_empty() {
+            unwritten.shrink_to_fit();
+        }
         result
     }
 
@@ -154,7 +158,7 @@ impl Writer<'_> {
         for totals in part.iter() {
             let is_new = totals.written_ms.is_none() && totals.start_ms.abs_diff(t) <= ZERO_AGE_MS_MAX;
             let phase = if is_new { Phase::New } else { Phase::Running };
-            add_series(family, totals, &LabelsBuilder::default(), t, phase, &mut series);
+            add_series(family, &[(t, totals)], &LabelsBuilder::default(), phase, &mut series);
         }
         self.send(family, series).await?;
         self.note_written(part);
@@ -176,23 +180,26 @@ impl Writer<'_> {
     }
 }
 
-/// Appends the series of a label set, with some `more` labels.
+/// Appends the series of a label set at some times, with some `more` labels.
 fn add_series(
     family: &Family,
-    totals: &Totals,
+    all: &[(i64, &Totals)],
     more: &LabelsBuilder,
-    t: i64,
     phase: Phase,
     out: &mut Vec<SeriesWrite>,
 ) {
-    let start = totals.start_ms;
-    let zero = (phase == Phase::New).then_some(Sample { t: start, v: 0.0, start });
-    family.series(totals, more.clone(), t, |labels, value, exemplars| {
-        let v = if phase == Phase::Ended { stale_nan() } else { value };
-        let samples = zero.into_iter().chain([Sample { t, v, start }]).collect();
+    family.series_over(all, more.clone(), |labels, values, exemplars| {
+        let mut samples = Vec::with_capacity(2 * all.len());
+        for (&(t, totals), &value) in all.iter().zip(values) {
+            let start = totals.start_ms;
+            samples.extend((phase == Phase::New).then_some(Sample { t: start, v: 0.0, start }));
+            samples.push(Sample { t, v: if phase == Phase::Ended { stale_nan() } else { value }, start });
+        }
         out.push(SeriesWrite { labels, samples, exemplars, ..SeriesWrite::default() });
     });
-    family.native_series(totals, more.clone(), t, phase, |labels, histograms| {
-        out.push(SeriesWrite { labels, histograms, ..SeriesWrite::default() });
-    });
+    for &(t, totals) in all {
+        family.native_series(totals, more.clone(), t, phase, |labels, histograms| {
+            out.push(SeriesWrite { labels, histograms, ..SeriesWrite::default() });
+        });
+    }
 }

@@ -346,7 +346,7 @@ impl LabelsBuilder {
     pub fn set(&mut self, name: &str, value: &str) -> &mut Self {
         match self.pairs.binary_search_by(|(n, _)| n.as_str().cmp(name)) {
             Ok(i) if value.is_empty() => drop(self.pairs.remove(i)),
-            Ok(i) => self.pairs[i].1 = value.to_owned(),
+            Ok(i) => value.clone_into(&mut self.pairs[i].1),
             Err(_) if value.is_empty() => {}
             Err(i) => self.pairs.insert(i, (name.to_owned(), value.to_owned())),
         }
@@ -370,7 +370,9 @@ impl LabelsBuilder {
 
     /// Builds the canonical set.
     pub fn build(&self) -> Labels {
-        let mut out = Vec::with_capacity(self.pairs.iter().map(|(n, v)| n.len() + v.len() + 4).sum());
+        // `Bytes` allocates again for a vector with spare room.
+        let size = |text: &String| text.len() + 1 + (text.len() | 1).ilog2() as usize / 7;
+        let mut out = Vec::with_capacity(self.pairs.iter().map(|(n, v)| size(n) + size(v)).sum());
         for (n, v) in &self.pairs {
             put(&mut out, n, v);
         }

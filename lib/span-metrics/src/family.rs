@@ -8,7 +8,7 @@ use crate::{
     Counter, NativeHistogram,
     edge::{EDGE_LABELS, ERROR_LABELS},
     shares::Detail,
-    totals::{Buckets, Histogram, Totals, TraceId},
+    totals::{Buckets, Totals, TraceId},
 };
 
 /// The `connection_type` of an edge from a producer to a consumer.
@@ -156,39 +156,66 @@ impl Family {
     pub fn series(
         &self,
         totals: &Totals,
-        mut labels: LabelsBuilder,
+        labels: LabelsBuilder,
         t: i64,
         mut emit: impl FnMut(Labels, f64, Vec<Exemplar>),
     ) {
-        self.set_labels(totals, &mut labels);
-        let has_transit = totals.labels.is_empty() || labels.get("connection_type") == Some(MESSAGING);
-        let mut push = |name: &str, le: &str, value: f64, exemplar: Option<Exemplar>| {
-            emit(labels.set(METRIC_NAME, name).set("le", le).build(), value, exemplar.into_iter().collect());
+        self.series_over(&[(t, totals)], labels, |labels, values, exemplars| {
+            emit(labels, values[0], exemplars)
+        });
+    }
+
+    /// Like [`Self::series`], for the totals of one label set at several times. `emit` gets a value for each.
+    pub fn series_over(
+        &self,
+        all: &[(i64, &Totals)],
+        mut labels: LabelsBuilder,
+        mut emit: impl FnMut(Labels, &[f64], Vec<Exemplar>),
+    ) {
+        let Some((_, first)) = all.first() else { return };
+        self.set_labels(first, &mut labels);
+        let has_transit = first.labels.is_empty() || labels.get("connection_type") == Some(MESSAGING);
+        let mut values = Vec::with_capacity(all.len());
+        let mut push = |name: &str, le: &str, value: &mut dyn FnMut(usize, &Totals) -> f64, exemplars| {
+            values.clear();
+            values.extend(all.iter().enumerate().map(|(at, (_, totals))| value(at, totals)));
+            emit(labels.set(METRIC_NAME, name).set("le", le).build(), &values, exemplars);
         };
         for ((name, _), counter) in self.counters.iter().zip([Counter::Count, Counter::Failed]) {
-            push(name, "", totals.get(counter).to_f64(), None);
+            push(name, "", &mut |_, totals| totals.get(counter).to_f64(), Vec::new());
         }
-        if totals.unsampled > 0 {
-            push(UNSAMPLED, "", totals.get(Counter::Unsampled).to_f64(), None);
+        if all.iter().any(|(_, totals)| totals.unsampled > 0) {
+            push(UNSAMPLED, "", &mut |_, totals| totals.get(Counter::Unsampled).to_f64(), Vec::new());
         }
         for (index, (name, _)) in self.values.iter().enumerate() {
-            push(name, "", totals.values.get(index).copied().unwrap_or(0.0), None);
+            push(name, "", &mut |_, totals| totals.values.get(index).copied().unwrap_or(0.0), Vec::new());
         }
-        let empty = Histogram::default();
         for (index, (name, _)) in self.histograms.iter().enumerate() {
             if *name == IN_TRANSIT.0 && !has_transit {
                 continue;
             }
-            let histogram = totals.histograms.get(index).unwrap_or(&empty);
-            let (bucket_name, mut longest, mut count) = (format!("{name}_bucket"), histogram.exemplar, 0.0);
-            for (bound_ns, up_to_bound) in totals.cumulative(index, self.buckets) {
-                count = up_to_bound;
+            let mut longest = Vec::from_iter(
+                all.iter().map(|(t, totals)| Some((*t, totals.histograms.get(index)?.exemplar?))),
+            );
+            let mut sums =
+                Vec::from_iter(all.iter().map(|(_, totals)| totals.cumulative(index, self.buckets)));
+            let (bucket_name, mut counts) = (format!("{name}_bucket"), vec![0.0; all.len()]);
+            for (bound_ns, _) in first.cumulative(index, self.buckets) {
                 let le = bound_ns.map_or_else(|| "+Inf".to_owned(), |ns| seconds(ns).to_string());
-                let observed = longest.take_if(|(ns, _)| bound_ns.is_none_or(|bound| *ns <= bound));
-                push(&bucket_name, &le, count, observed.map(|(ns, trace)| exemplar(t, ns, trace)));
+                let observed = longest
+                    .iter_mut()
+                    .filter_map(|own| own.take_if(|(_, (ns, _))| bound_ns.is_none_or(|bound| *ns <= bound)));
+                let exemplars = observed.map(|(t, (ns, trace))| exemplar(t, ns, trace)).collect();
+                counts
+                    .iter_mut()
+                    .zip(&mut sums)
+                    .for_each(|(count, sums)| *count = sums.next().unwrap_or_default().1);
+                push(&bucket_name, &le, &mut |at, _| counts[at], exemplars);
             }
-            push(&format!("{name}_count"), "", count, None);
-            push(&format!("{name}_sum"), "", seconds(histogram.sum_ns), None);
+            push(&format!("{name}_count"), "", &mut |at, _| counts[at], Vec::new());
+            let sum_ns =
+                |totals: &Totals| totals.histograms.get(index).map_or(0, |histogram| histogram.sum_ns);
+            push(&format!("{name}_sum"), "", &mut |_, totals| seconds(sum_ns(totals)), Vec::new());
         }
     }
 
