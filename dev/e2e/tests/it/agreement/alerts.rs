@@ -156,9 +156,12 @@ fn page(scene: &Scene, alert: &Value) -> Result<(), String> {
     let onset =
         scene.onset.filter(|_| scene.fails(workload)).ok_or_else(|| format!("nothing fails: {alert}"))?;
     let truth = scene.truth(workload, onset..now() - 5.0);
-    // The figure may be that of half a minute, which has 300 requests.
+    // The figure may be that of a recent half minute, whose 300 requests can differ much from the rest.
+    let halves =
+        (1..10).map(|lag| now() - 10.0 * f64::from(lag)).map(|end| scene.truth(workload, end - 30.0..end));
+    let mut shares = halves.map(|half| half.failures / half.rate).chain([truth.failures / truth.rate]);
     let is_true = share_in(text(&annotations["description"]))
-        .is_some_and(|share| (share - truth.failures / truth.rate).abs() < 0.1);
+        .is_some_and(|share| shares.any(|true_share| (share - true_share).abs() < 0.1));
     require(is_true, || format!("{truth:.2?} is not {}", annotations["description"]))?;
     let names_release =
         annotations["cause_object"] == scene.cause() && text(&annotations["likely_cause"]).contains(VERSION);
