@@ -157,7 +157,8 @@ def native(start: int, end: int, scale: float) -> Iterator[Write]:
     series = labels({'__name__': 'rpc_duration_seconds', 'job': 'rpc', 'namespace': join('team-', pod % 10), 'pod': pod_name(pod), 'route': pick(WORDS, route)})
     # Schema 3, and one span of buckets that begins at a negative index.
     layout = join(b'\x20\x06', field(11, b'\x08', varints(2 * (70 - route) - 1), b'\x10', bytes([width])))
-    counts, sums = np.zeros((len(pod), width), np.int64), np.zeros(len(pod))
+    # The counting began earlier. Prometheus 3.5 would extrapolate a new histogram to below zero.
+    counts, sums = np.full((len(pod), width), 100, np.int64), np.full(len(pod), 100.0)
     for second in range(start, end, 30):
         counts += (new := rng.poisson(4 * np.exp(-np.linspace(-3, 3, width) ** 2), counts.shape))
         sums += new.sum(1) * rng.lognormal(-4, 0.2, len(pod))

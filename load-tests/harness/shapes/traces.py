@@ -159,7 +159,7 @@ def wide(end: int) -> Questions:
         sql(f"SELECT DISTINCT trace_id FROM spans WHERE attributes['db.statement'] LIKE '%{number}%' AND $time LIMIT {SEARCH_LIMIT}", end, HOUR))
     yield 'statements of a service', search('{ resource.service.name = "ledger" && span.db.statement =~ ".*1234.*" }', f'{PEER_SERVICE} "span_attr:db.statement":~"1234"',
                                             having('db.statement', "service = 'ledger' AND text LIKE '%1234%'"), end)
-    yield 'an exception message', search('{ event.exception.message =~ "deadlock on ab.*" }', '"event:0:event_attr:exception.message":~"^deadlock on ab"',
+    yield 'an exception message', search('{ event.exception.message =~ "deadlock on ab.*" }', '"event:event_attr:exception.message:0":~"^deadlock on ab"',
                                          having('exception.message', "text LIKE 'deadlock on ab%'"), end)
     yield 'spans by route', span_counts('{ kind = server }', 'kind:=2', having('http.route', 'kind = 2'), ('span.http.route', 'span_attr:http.route', 'text'), end)
     yield 'tag names', tag_names('{}', '*', 'true', end)
