@@ -177,7 +177,13 @@ pub(crate) mod tests {
         let scope_spans = vec![ScopeSpans { spans: vec![span], ..ScopeSpans::default() }];
         let rows = spans::from_otlp(&[ResourceSpans { scope_spans, ..ResourceSpans::default() }]).unwrap();
         let rows = vec![spans::table().stored_batch(&rows.batch, position).unwrap()];
-        commit(manifests, tenant, position, write_table_block(spans::table(), rows).unwrap().unwrap()).await;
+        commit(
+            manifests,
+            tenant,
+            position,
+            write_table_block(spans::table(), rows, sextant_proto::FormatVersion::CURRENT).unwrap().unwrap(),
+        )
+        .await;
     }
 
     pub(crate) async fn commit(

@@ -14,7 +14,7 @@ impl FormatVersion {
     /// Adds a copy of the metadata on every ingester, narrow tenants, the terms of batches, and the entries with which a group continues after lost history.
     pub const V4: Self = Self(4);
     /// Adds retention tombstones with ordered rules, the proof of the cluster's key, keyed ids of masked lines, series that are
-    /// named by their OTLP scope and without their replica, and log block 4.
+    /// named by their OTLP scope and without their replica, log block 4, and stacks in trees.
     pub const V5: Self = Self(5);
     /// The oldest version that this build writes. Earlier ones are only read.
     pub const OLDEST_WRITTEN: Self = Self::V4;

@@ -237,7 +237,11 @@ async fn a_size_drops_old_snapshots_before_newer_rows() {
     for (day, objects) in (1..).zip([OBJECTS, 1, 1, 1, 1]) {
         let batch =
             rows::batch(resources(), (0..objects).map(|n| day * ROWS_PER_DAY + n * rows::ROWS_PER_KEY));
-        let files = write_table_block(resources(), vec![resources().stored_batch(&batch, day).unwrap()]);
+        let files = write_table_block(
+            resources(),
+            vec![resources().stored_batch(&batch, day).unwrap()],
+            sextant_proto::FormatVersion::CURRENT,
+        );
         commit(&states.manifests, &tenant, day, files.unwrap().unwrap()).await;
     }
     // This span is four months newer.

@@ -43,7 +43,13 @@ async fn compactor_with_spans(formats: watch::Receiver<FormatVersion>) -> Compac
     let compactor = Compactor::new(CompactorConfig::default(), limits, bucket, manifests);
     compactor.record_policies().await.unwrap();
     let rows = spans::from_otlp(&spans_named(["a", "b", "c", "d"])).unwrap();
-    let block = write_table_block(table, vec![table.stored_batch(&rows.batch, 1).unwrap()]).unwrap().unwrap();
+    let block = write_table_block(
+        table,
+        vec![table.stored_batch(&rows.batch, 1).unwrap()],
+        sextant_proto::FormatVersion::CURRENT,
+    )
+    .unwrap()
+    .unwrap();
     commit(&compactor.store(Signal::Table(table)).manifests, &TenantId::anonymous(), 1, block).await;
     compactor
 }

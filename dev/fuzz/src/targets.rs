@@ -103,6 +103,7 @@ pub const TARGETS: &[Target] = targets! {
     sign_in, "server/security", sextant_security::sso::fuzz_sign_in;
     sql_text, "querier/engine/src/sql", sextant_querier_engine::fuzz::fuzz_sql;
     storage_checksums, "storage", sextant_storage::fuzz::checksums;
+    storage_dictionary_frames, "storage", sextant_storage::fuzz::dictionary_frames;
     storage_log_lines, "storage/logs", sextant_storage_logs::fuzz::log_lines;
     storage_manifest, "storage/src/manifest", sextant_storage::fuzz::manifest;
     storage_manifest_edit, "storage/src/manifest", sextant_storage::fuzz::manifest_edit;
@@ -110,6 +111,7 @@ pub const TARGETS: &[Target] = targets! {
     storage_sample_page, "storage/metrics", sextant_storage_metrics::fuzz::sample_page;
     storage_settings, "storage/src/store", sextant_storage::fuzz::store_settings;
     storage_sidecar, "storage", stored::sidecar;
+    storage_stacks, "storage/table", sextant_storage_table::fuzz::stacks;
     syslog, "distributor", sextant_distributor::fuzz::fuzz_syslog;
     template, "lib/template", sextant_template::testing::fuzz_template;
     trace_parameters, "querier/trace-api", sextant_trace_api::fuzz::fuzz_parameters;

@@ -145,7 +145,8 @@ impl Flusher {
         let _permit = self.writers.acquire().await.ok();
         let rows = partition.head.clone();
         let is_large = partition.memory() >= OWN_THREAD_BYTES_MIN;
-        let format = if self.format() < FormatVersion::V5 { LogFormat::V3 } else { LogFormat::V4 };
+        let version = self.format();
+        let format = if version < FormatVersion::V5 { LogFormat::V3 } else { LogFormat::V4 };
         let write = move || match rows.signal {
             Signal::Metrics => write_block(&TenantFlush::new(rows.clone()), BlockOptions::default()),
             Signal::Logs => {
@@ -155,7 +156,7 @@ impl Flusher {
             Signal::Table(table) => {
                 let batches = rows.table.read().batches();
                 if table != spans::table() {
-                    return write_table_block(table, batches);
+                    return write_table_block(table, batches, version);
                 }
                 let batches: Result<Vec<_>, _> =
                     batches.iter().map(|batch| origin::with_shard(table, batch, shard)).collect();

@@ -6,7 +6,7 @@ use arrow_array::{
     Array, ArrayRef, BinaryArray, BooleanArray, DictionaryArray, Int32Array, ListArray, RecordBatch,
     RecordBatchOptions, StringArray, cast::AsArray, types::Int32Type,
 };
-use arrow_buffer::{BooleanBuffer, NullBuffer, OffsetBuffer, bit_util::set_bit};
+use arrow_buffer::{BooleanBuffer, NullBuffer, OffsetBuffer, ScalarBuffer, bit_util::set_bit};
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef, TimeUnit};
 use arrow_select::dictionary::garbage_collect_any_dictionary;
 
@@ -35,8 +35,12 @@ pub fn symbols_type() -> DataType {
 }
 
 /// An array of [`symbols_type`]. `keys` are indexes into `symbols`.
-pub fn symbols_array(offsets: OffsetBuffer<i32>, keys: Vec<i32>, symbols: StringArray) -> Result<ListArray> {
-    let items = Dictionary::try_new(keys.into(), Arc::new(symbols))?;
+pub fn symbols_array(
+    offsets: OffsetBuffer<i32>,
+    keys: impl Into<ScalarBuffer<i32>>,
+    symbols: StringArray,
+) -> Result<ListArray> {
+    let items = Dictionary::try_new(Int32Array::new(keys.into(), None), Arc::new(symbols))?;
     ListArray::try_new(Arc::new(Field::new_list_field(text_type(), false)), offsets, Arc::new(items), None)
 }
 

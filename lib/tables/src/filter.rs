@@ -95,6 +95,21 @@ impl Selection {
     }
 }
 
+/// What a reader needs of the rows that it selects. A block may then answer from less than its rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Detail {
+    #[default]
+    Rows,
+    /// Which distinct rows there are, but not how often. A filter on the time may only repeat a bound of the selection.
+    Distinct,
+    /// Likewise, but only which keys each column of attributes, events or links has in any row.
+    Keys,
+    /// The sum of a profile's `value` for each distinct row of the other columns.
+    Sums,
+    /// All rows, whose lists of symbols may come as [`Stacks`](crate::Stacks).
+    Trees,
+}
+
 type Test = dyn Fn(&[ArrayRef]) -> Result<BooleanBuffer> + Send + Sync;
 
 /// A condition on some columns.

@@ -15,9 +15,9 @@ use arrow_array::{RecordBatch, StringArray};
 use arrow_schema::{DataType, Field, Schema, SchemaRef};
 use hashbrown::HashMap;
 
-use self::symbols::NewSymbols;
+use self::symbols::{NewSymbols, NewTree};
 use crate::{
-    Column, Result, Table, attribute_sets,
+    Column, Result, Stacks, Table, attribute_sets,
     attributes::{self, Value},
     symbols_type, text_type,
 };
@@ -27,9 +27,12 @@ const PROMOTED_MAX: usize = 128;
 /// An attribute is promoted if this many sampled rows have it, and at least one in `SHARE_MIN`.
 const COUNT_MIN: usize = 16;
 const SHARE_MIN: usize = 2000;
-/// Longer keys are not promoted, and longer values stay in the residual.
+/// Longer keys are not promoted, and [`Layout::split`] leaves longer values in the residual.
 const KEY_BYTES_MAX: usize = 256;
 const VALUE_BYTES_MAX: usize = 4096;
+
+/// The file's column with the number of a row's first tree of stacks. Its other lists of symbols are in the following trees.
+pub const TREE_COLUMN: &str = "tree";
 
 /// For each attribute column, the keys that occur in its residual. A column with too many keys has no entry.
 pub type ResidualKeys = BTreeMap<String, BTreeSet<String>>;
@@ -87,17 +90,37 @@ pub struct Layout {
     /// Sorted.
     promoted: Vec<Promoted>,
     residual_keys: ResidualKeys,
-    new_symbols: NewSymbols,
-    /// Those of an existing block, once they are loaded.
-    symbols: Option<Arc<StringArray>>,
+    lists: Lists,
+}
+
+/// What a block's lists of symbols refer to.
+#[derive(Clone, Debug)]
+enum Lists {
+    Unloaded,
+    /// The trees of a row group, each with its column, and whether readers get them instead of lists.
+    Trees(Vec<(usize, Stacks)>, bool),
+    /// The number of the first tree, and one for each column.
+    NewTrees(i32, Vec<NewTree>),
+    /// Version 1.
+    Symbols(Arc<StringArray>),
+    NewSymbols(NewSymbols),
 }
 
 /// A stored column as the file has it.
-fn in_file(field: &Arc<Field>) -> Arc<Field> {
+fn in_file(field: &Arc<Field>, has_trees: bool) -> Arc<Field> {
     match *field.data_type() == symbols_type() {
-        true => Arc::new(Field::clone(field).with_data_type(text_type())),
+        true => Arc::new(Field::clone(field).with_data_type(if has_trees {
+            DataType::Int32
+        } else {
+            text_type()
+        })),
         false => field.clone(),
     }
+}
+
+/// The columns that are lists of symbols.
+fn list_columns(table: Table) -> impl Iterator<Item = usize> {
+    (0..table.position).filter(move |&index| *table.stored.field(index).data_type() == symbols_type())
 }
 
 /// The columns whose attributes are promoted.
@@ -106,11 +129,14 @@ fn attribute_columns(table: Table) -> impl Iterator<Item = usize> {
 }
 
 impl Layout {
-    /// Chooses the layout of a new block from a sample of its rows.
-    pub fn choose(table: Table, sample: &[RecordBatch]) -> Result<Self> {
+    /// Chooses the layout of a new block from a sample of its rows. Without `allows_trees`, it has version 1.
+    pub fn choose(table: Table, sample: &[RecordBatch], allows_trees: bool) -> Result<Self> {
+        let trees = Vec::from_iter(list_columns(table).filter(|_| allows_trees).map(|_| NewTree::default()));
         let rows: usize = sample.iter().map(RecordBatch::num_rows).sum();
-        let (mut fields, mut promoted) =
-            (Vec::from_iter(table.stored.fields().iter().map(in_file)), Vec::new());
+        let (mut fields, mut promoted) = (
+            Vec::from_iter(table.stored.fields().iter().map(|field| in_file(field, allows_trees))),
+            Vec::new(),
+        );
         for column in attribute_columns(table) {
             let mut counts: HashMap<(&str, Kind), usize> = HashMap::new();
             for batch in sample {
@@ -131,6 +157,7 @@ impl Layout {
                 fields.push(Arc::new(Field::new(name, kind.data_type(), true)));
             }
         }
+        fields.extend((!trees.is_empty()).then(|| Arc::new(Field::new(TREE_COLUMN, DataType::Int32, false))));
         let names = attribute_columns(table).map(|column| table.stored.field(column).name().clone());
         Ok(Self {
             table,
@@ -138,8 +165,11 @@ impl Layout {
             stored: (0..=table.position).map(Some).collect(),
             promoted,
             residual_keys: names.map(|name| (name, BTreeSet::new())).collect(),
-            new_symbols: NewSymbols::default(),
-            symbols: None,
+            lists: if trees.is_empty() {
+                Lists::NewSymbols(NewSymbols::default())
+            } else {
+                Lists::NewTrees(0, trees)
+            },
         })
     }
 
@@ -152,7 +182,7 @@ impl Layout {
             match (Column::parse(table, name), Kind::ALL.into_iter().find(|known| known.name() == kind)) {
                 (Some(Column::Stored(column)), None) => {
                     stored[column] = Some(index);
-                    *field = in_file(&table.stored.fields()[column]);
+                    *field = in_file(&table.stored.fields()[column], *field.data_type() == DataType::Int32);
                 }
                 (Some(Column::Attribute(column, key)), Some(kind)) => {
                     promoted.push(Promoted { column, key: (*key).into(), kind, index });
@@ -164,26 +194,54 @@ impl Layout {
             }
         }
         promoted.sort_unstable();
-        let (schema, new_symbols) = (Arc::new(Schema::new(fields)), NewSymbols::default());
-        Self { table, schema, stored, promoted, residual_keys, new_symbols, symbols: None }
+        Self {
+            table,
+            schema: Arc::new(Schema::new(fields)),
+            stored,
+            promoted,
+            residual_keys,
+            lists: Lists::Unloaded,
+        }
     }
 
-    /// The symbols that [`Self::split`] has numbered, to be stored with the file. `None` if the table has no lists of symbols.
+    /// The symbols that [`Self::split`] has numbered for a file of version 1, if its table has lists of them.
     pub fn new_symbols(&self) -> Option<Vec<&str>> {
-        (0..self.table.position).any(|index| self.holds_symbols(index)).then(|| self.new_symbols.in_order())
+        let Lists::NewSymbols(symbols) = &self.lists else { return None };
+        list_columns(self.table).next().map(|_| symbols.in_order())
     }
 
-    pub fn new_symbol_bytes(&self) -> usize {
-        self.new_symbols.bytes
+    /// Ends the trees that [`Self::split`] has built. Later rows refer to new ones.
+    pub fn take_trees(&mut self) -> Result<Vec<Stacks>> {
+        let Lists::NewTrees(first, trees) = &mut self.lists else { return Ok(Vec::new()) };
+        *first += trees.len() as i32;
+        trees.iter_mut().map(|tree| std::mem::take(tree).finish()).collect()
     }
 
-    /// Whether a column can be read only [with the block's symbols](Self::with_symbols).
-    pub fn lacks_symbols(&self, column: &Column) -> bool {
-        self.symbols.is_none() && matches!(column, Column::Stored(index) if self.holds_symbols(*index))
+    /// The size of the largest new tree, or of the new symbols.
+    pub fn new_list_bytes(&self) -> usize {
+        match &self.lists {
+            Lists::NewTrees(_, trees) => trees.iter().map(NewTree::bytes).max().unwrap_or(0),
+            Lists::NewSymbols(symbols) => symbols.bytes,
+            _ => 0,
+        }
     }
 
+    /// For each of some columns that is a list of symbols, its index and its place among all such columns.
+    pub fn lists_among<'a>(&'a self, columns: &'a [Column]) -> impl Iterator<Item = (usize, usize)> + 'a {
+        let is_read = |(index, _): &(usize, usize)| {
+            columns.contains(&Column::Stored(*index)) && self.stored[*index].is_some()
+        };
+        list_columns(self.table).zip(0..).filter(is_read)
+    }
+
+    /// The layout that reads the lists of a file of version 1.
     pub fn with_symbols(&self, symbols: Arc<StringArray>) -> Self {
-        Self { symbols: Some(symbols), ..self.clone() }
+        Self { lists: Lists::Symbols(symbols), ..self.clone() }
+    }
+
+    /// The layout that reads the lists of some columns in one row group. With `gives_trees`, they come as [`Stacks::column`].
+    pub fn with_trees(&self, trees: Vec<(usize, Stacks)>, gives_trees: bool) -> Self {
+        Self { lists: Lists::Trees(trees, gives_trees), ..self.clone() }
     }
 
     fn holds_symbols(&self, column: usize) -> bool {
@@ -205,18 +263,11 @@ impl Layout {
         self.stored[*index].filter(|_| self.promoted_for(column).is_empty() && !self.holds_symbols(*index))
     }
 
-    /// All keys of an attribute column, if the layout knows them. Some may only have values in deleted rows.
-    pub fn keys(&self, column: usize) -> Option<impl Iterator<Item = &str>> {
-        let residual = self.residual_keys.get(self.table.stored.field(column).name())?;
-        let promoted = self.promoted_for(&Column::Stored(column)).iter().map(|promoted| &*promoted.key);
-        Some(promoted.chain(residual.iter().map(String::as_str)))
-    }
-
     /// The index in the file of the promoted column that takes an attribute's encoded value.
     pub fn promoted_index(&self, column: usize, key: &[u8], encoded: &[u8]) -> Option<usize> {
         let wanted = (column, key, Kind::of(Value::decode(encoded)));
         let found = self.promoted.binary_search_by(|p| (p.column, p.key.as_bytes(), p.kind).cmp(&wanted));
-        found.ok().filter(|_| encoded.len() <= VALUE_BYTES_MAX).map(|at| self.promoted[at].index)
+        found.ok().map(|at| self.promoted[at].index)
     }
 
     fn promoted_for(&self, column: &Column) -> &[Promoted] {

@@ -32,7 +32,9 @@ mod scope;
 pub mod size;
 pub mod spans;
 mod spec;
+mod stacks;
 mod state;
+pub mod summary;
 mod text;
 
 pub use arrow_schema::ArrowError;
@@ -41,12 +43,13 @@ pub use column::{
     Column, Dictionary, attribute_sets, batch_bytes, compacted, new_batch, shared_type, symbol_lists,
     symbols_array, symbols_type, text_type, texts, time_type,
 };
-pub use filter::{Filter, Keys, Selection, filter_rows};
+pub use filter::{Detail, Filter, Keys, Selection, filter_rows};
 pub use hash::row_hashes;
-pub use layout::{Layout, ResidualKeys};
+pub use layout::{Layout, ResidualKeys, TREE_COLUMN};
 pub use order::{SortKeys, row_sizes, sorted_batches, sorted_rows};
 pub use project::read_columns;
 pub use spec::{IDENTITY_COLUMNS, POSITION, Signal, StateKey, Table, TableSpec};
+pub use stacks::{Stacks, StacksBuilder};
 pub use text::{as_sql, sql_type};
 
 /// The result of an operation on rows.

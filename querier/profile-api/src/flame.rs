@@ -2,14 +2,10 @@
 //!
 //! Nothing here recurses, and nothing depends on the order of a tree's nodes.
 
-use std::{
-    array,
-    cmp::Reverse,
-    collections::{BinaryHeap, HashMap},
-    ops::Range,
-};
+use std::{array, cmp::Reverse, collections::BinaryHeap, ops::Range};
 
-use sextant_profile_eval::{CallTree, NodeId, Place};
+use hashbrown::HashMap;
+use sextant_profile_eval::{CallTree, Node as Member, Place};
 use sextant_runtime::memory::{MemoryUse, Reservation, pool};
 
 use crate::call::{Error, Result};
@@ -19,6 +15,9 @@ pub const NODES_DEFAULT: usize = 8192;
 pub const NODES_MAX: usize = 1 << 20;
 /// About what a kept node takes here and in the response.
 const NODE_BYTES: usize = 512;
+
+/// The memory of the nodes that are looked at is reserved in steps of this size.
+const RESERVED_BYTES: usize = 64 << 10;
 
 const ROOT: Place<'static> = Place { function: "total", file: "", line: 0 };
 const OTHER: Place<'static> = Place { function: "other", file: "", line: 0 };
@@ -67,24 +66,30 @@ impl<'a, const N: usize> Flame<'a, N> {
     /// Keeps the `limit` nodes with the largest totals. The pruned callees of a node become one named `other`, so no total changes.
     pub fn new(trees: [&'a CallTree; N], limit: usize) -> Result<Self> {
         let mut flame = Self { nodes: Vec::new(), memory: pool(MemoryUse::Query).reservation() };
-        let size: usize = trees.iter().map(|tree| tree.nodes().len()).sum();
-        flame.reserve(size * 20 + size.min(limit) * NODE_BYTES)?;
-        let candidates = choose(&trees.map(Indexed::new), limit);
+        let limit = trees.iter().map(|tree| tree.nodes_max).fold(limit, usize::min);
+        let Chosen { candidates, kept, places } = flame.choose(trees, limit)?;
 
-        flame.nodes.push(candidates[0].node);
-        let (mut callees, mut parent) = (vec![candidates[0].callees.clone()], 0);
+        let (own, total) = (kept[0].own, candidates[0].total);
+        flame.nodes.push(Node { parent: 0, depth: 0, place: ROOT, own, total });
+        let (mut callees, mut parent) = (vec![Some(kept[0].callees.clone())], 0);
         while let Some(range) = callees.get(parent).cloned() {
             let (depth, mut level) = (flame.nodes[parent].depth + 1, Vec::new());
             let mut pruned = None;
-            for candidate in &candidates[range.unwrap_or_default()] {
-                match candidate.callees {
-                    Some(_) => level.push((candidate.node, candidate.callees.clone())),
-                    None => pruned = Some(sum(pruned.unwrap_or([0; N]), candidate.node.total)),
+            for &Candidate { place, total, kept: index, .. } in &candidates[range.unwrap_or_default()] {
+                match index.map(|index| &kept[index as usize]) {
+                    Some(Kept { own, callees }) => {
+                        level.push((
+                            Node { parent, depth, place: places[place as usize], own: *own, total },
+                            Some(callees.clone()),
+                        ));
+                    }
+                    None => pruned = Some(sum(pruned.unwrap_or([0; N]), total)),
                 }
             }
+            level.sort_unstable_by_key(|(node, _)| node.place);
             if let Some(pruned) = pruned {
                 // A function may be named `other` too, and siblings must differ.
-                let at = level.partition_point(|(node, _)| key(&node.place) < key(&OTHER));
+                let at = level.partition_point(|(node, _)| node.place < OTHER);
                 if level.get(at).is_none_or(|(node, _)| node.place != OTHER) {
                     level
                         .insert(at, (Node { parent, depth, place: OTHER, own: [0; N], total: [0; N] }, None));
@@ -93,7 +98,7 @@ impl<'a, const N: usize> Flame<'a, N> {
                 (other.own, other.total) = (sum(other.own, pruned), sum(other.total, pruned));
             }
             for (node, range) in level {
-                flame.nodes.push(Node { parent, depth, ..node });
+                flame.nodes.push(node);
                 callees.push(range);
             }
             parent += 1;
@@ -140,78 +145,105 @@ fn sum<const N: usize>(a: [i64; N], b: [i64; N]) -> [i64; N] {
     array::from_fn(|side| a[side].saturating_add(b[side]))
 }
 
-fn key<'a>(place: &Place<'a>) -> (&'a str, &'a str, u32) {
-    (place.function, place.file, place.line)
-}
-
-/// A tree with the totals and callees of its nodes.
-struct Indexed<'a> {
-    tree: &'a CallTree,
-    totals: Vec<i64>,
-    /// The root ends a list, since it is nobody's callee.
-    first_callee: Vec<NodeId>,
-    next_sibling: Vec<NodeId>,
-}
-
-impl<'a> Indexed<'a> {
-    fn new(tree: &'a CallTree) -> Self {
-        let mut first_callee = vec![CallTree::ROOT; tree.nodes().len()];
-        let mut next_sibling = first_callee.clone();
-        for (id, node) in tree.nodes().iter().enumerate().skip(1) {
-            next_sibling[id] = std::mem::replace(&mut first_callee[node.parent as usize], id as NodeId);
-        }
-        Self { tree, totals: tree.totals(), first_callee, next_sibling }
-    }
-
-    fn callees(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
-        let some = |id: NodeId| (id != CallTree::ROOT).then_some(id);
-        std::iter::successors(some(self.first_callee[id as usize]), move |id| {
-            some(self.next_sibling[*id as usize])
-        })
-    }
+fn clamped<const N: usize>(values: [i128; N]) -> [i64; N] {
+    values.map(|value| value.clamp(i64::MIN.into(), i64::MAX.into()) as i64)
 }
 
 /// A kept node, or one of its callees.
-struct Candidate<'a, const N: usize> {
-    node: Node<'a, N>,
-    /// The tree nodes that it stands for.
-    members: Range<usize>,
-    /// Other candidates, sorted by name. `None` if this one is pruned.
-    callees: Option<Range<usize>>,
+struct Candidate<const N: usize> {
+    place: u32,
+    total: [i64; N],
+    /// The nodes of the trees that it stands for.
+    members: Range<u32>,
+    /// `None` if it is pruned.
+    kept: Option<u32>,
 }
 
-/// Descends from the root, always into the largest node, so that the caller of a kept node is kept too.
-fn choose<'a, const N: usize>(trees: &[Indexed<'a>; N], limit: usize) -> Vec<Candidate<'a, N>> {
-    let candidate = |place, members: &[(usize, NodeId)], range: Range<usize>| {
-        let mut node = Node { parent: 0, depth: 0, place, own: [0; N], total: [0; N] };
-        for &(side, id) in &members[range.clone()] {
-            let Indexed { tree, totals, .. } = &trees[side];
-            node.own[side] = node.own[side].saturating_add(tree.nodes()[id as usize].self_value);
-            node.total[side] = node.total[side].saturating_add(totals[id as usize]);
-        }
-        Candidate { node, members: range, callees: None }
-    };
-    let mut members: Vec<_> = (0..N).map(|side| (side, CallTree::ROOT)).collect();
-    let mut candidates = vec![candidate(ROOT, &members, 0..N)];
-    let (mut largest, mut callees) = (BinaryHeap::from([(0, Reverse(0))]), Vec::new());
-    for _ in 0..=limit {
-        let Some((_, Reverse(kept))) = largest.pop() else { break };
-        callees.clear();
-        for &(side, id) in &members[candidates[kept].members.clone()] {
-            let tree = trees[side].tree;
-            callees
-                .extend(trees[side].callees(id).map(|id| (tree.place(&tree.nodes()[id as usize]), side, id)));
-        }
-        callees.sort_unstable_by_key(|(place, ..)| key(place));
-        let first = candidates.len();
-        for alike in callees.chunk_by(|a, b| a.0 == b.0) {
-            members.extend(alike.iter().map(|&(_, side, id)| (side, id)));
-            let callee = candidate(alike[0].0, &members, members.len() - alike.len()..members.len());
-            let size = callee.node.total.iter().map(|total| total.unsigned_abs()).max().unwrap_or(0);
-            largest.push((size, Reverse(candidates.len())));
-            candidates.push(callee);
-        }
-        candidates[kept].callees = Some(first..candidates.len());
+impl<const N: usize> Candidate<N> {
+    fn size(&self) -> u64 {
+        self.total.iter().map(|total| total.unsigned_abs()).max().unwrap_or(0)
     }
-    candidates
+}
+
+struct Kept<const N: usize> {
+    own: [i64; N],
+    /// Candidates, the largest first.
+    callees: Range<usize>,
+}
+
+struct Chosen<'a, const N: usize> {
+    /// Both begin with the root.
+    candidates: Vec<Candidate<N>>,
+    kept: Vec<Kept<N>>,
+    places: Vec<Place<'a>>,
+}
+
+impl<'a, const N: usize> Flame<'a, N> {
+    /// Descends from the root, always into the largest node, so that the caller of a kept node is kept too. Among equal nodes,
+    /// it takes the one whose caller came first, and then the first by name.
+    fn choose(&self, trees: [&'a CallTree; N], limit: usize) -> Result<Chosen<'a, N>> {
+        let candidate = |place, members: &[(u32, usize, Member)], range: Range<usize>| {
+            let mut total = [0; N];
+            members[range.clone()].iter().for_each(|(_, side, member)| total[*side] += member.total);
+            Candidate {
+                place,
+                total: clamped(total),
+                members: range.start as u32..range.end as u32,
+                kept: None,
+            }
+        };
+        // Each with its place and its tree.
+        let mut members =
+            Vec::from_iter((0..N).flat_map(|side| trees[side].roots().map(move |root| (0, side, root))));
+        let (mut candidates, mut kept) = (vec![candidate(0, &members, 0..members.len())], Vec::new());
+        let (mut places, mut numbers) = (vec![ROOT], HashMap::new());
+        let mut of_frames = trees.map(|tree| vec![0_u32; tree.frames()]);
+        // Of the callees of each kept node, the largest that is not kept yet, and where those callees end.
+        let (mut largest, mut reserved) = (BinaryHeap::from([(0, Reverse(0), 1)]), 0);
+        while kept.len() <= limit
+            && let Some((_, Reverse(index), end)) = largest.pop()
+        {
+            largest.extend(
+                candidates[index + 1..end].first().map(|next| (next.size(), Reverse(index + 1), end)),
+            );
+            let (first_member, mut own) = (members.len(), [0; N]);
+            for at in candidates[index].members.clone() {
+                let (_, side, caller) = members[at as usize];
+                own[side] += trees[side].callees(caller, |callee| {
+                    let number = &mut of_frames[side][callee.frame as usize];
+                    if *number == 0 {
+                        *number = *numbers.entry(trees[side].place(&callee)).or_insert_with_key(|place| {
+                            places.push(*place);
+                            places.len() as u32 - 1
+                        });
+                    }
+                    members.push((*number, side, callee));
+                });
+            }
+            members[first_member..].sort_unstable_by_key(|(place, ..)| *place);
+            let (first, mut start) = (candidates.len(), first_member);
+            for alike in members[first_member..].chunk_by(|a, b| a.0 == b.0) {
+                candidates.push(candidate(alike[0].0, &members, start..start + alike.len()));
+                start += alike.len();
+            }
+            let place = |callee: &Candidate<N>| &places[callee.place as usize];
+            candidates[first..]
+                .sort_unstable_by(|a, b| b.size().cmp(&a.size()).then_with(|| place(a).cmp(place(b))));
+            largest.extend(
+                candidates.get(first).map(|callee| (callee.size(), Reverse(first), candidates.len())),
+            );
+            candidates[index].kept = Some(kept.len() as u32);
+            kept.push(Kept { own: clamped(own), callees: first..candidates.len() });
+            let bytes = size_of_val(&members[..])
+                + size_of_val(&candidates[..])
+                + size_of_val(largest.as_slice())
+                + kept.len() * NODE_BYTES;
+            if bytes > reserved {
+                let more = (bytes - reserved).next_multiple_of(RESERVED_BYTES);
+                self.reserve(more)?;
+                reserved += more;
+            }
+        }
+        Ok(Chosen { candidates, kept, places })
+    }
 }

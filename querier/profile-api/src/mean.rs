@@ -3,9 +3,10 @@
 use std::array;
 
 use sextant_profile_eval::{Merged, ProfileQuery, Series, Steps};
+use sextant_runtime::memory::{MemoryUse, Reservation, pool};
 
 use crate::{
-    call::{Call, Result, blocking},
+    call::{Call, Error, Result, blocking},
     flame::{Flame, Node},
     gauge,
     selector::ProfileType,
@@ -29,13 +30,26 @@ pub struct Combined {
     pub sum: Merged,
     /// Turns the sum into the mean, or else is 1.
     divisor: f64,
+    /// The sum outlives its query.
+    memory: Reservation,
+}
+
+impl Combined {
+    fn new(sum: Merged, divisor: f64) -> Result<Self> {
+        let combined = Self { sum, divisor, memory: pool(MemoryUse::Query).reservation() };
+        combined.reserve(&combined.sum).map(|()| combined)
+    }
+
+    fn reserve(&self, sum: &Merged) -> Result<()> {
+        self.memory.try_grow(sum.tree.memory()).map_err(|e| Error::new(e.class(), e))
+    }
 }
 
 impl Selection {
     pub async fn combine(&self, call: &Call, with_sources: bool) -> Result<Combined> {
         let query = &self.query;
         if self.aggregation == Aggregation::Sum {
-            return Ok(Combined { sum: call.merge(query.clone(), with_sources).await?, divisor: 1.0 });
+            return Combined::new(call.merge(query.clone(), with_sources).await?, 1.0);
         }
         // A profile counts even if it lacks the selected stacks.
         let whole = ProfileQuery::new(query.selectors.clone(), query.range.clone());
@@ -43,7 +57,7 @@ impl Selection {
         let shares = self.shares(call, whole).await?;
         let scale =
             SCALED_TOTAL / shares.iter().map(|share| share.sum.abs()).sum::<f64>().clamp(1.0, SCALED_TOTAL);
-        let mut all = Merged::default();
+        let mut all = Combined::new(Merged::default(), scale)?;
         for share in &shares {
             let narrowed = share
                 .selectors
@@ -53,19 +67,20 @@ impl Selection {
                 .merge(ProfileQuery { selectors: narrowed.collect(), ..query.clone() }, with_sources)
                 .await?;
             // Profiles that have arrived in the meantime must not raise the mean.
-            let merged = sum.tree.nodes().iter().map(|node| node.self_value as f64);
-            let total = if is_whole { merged.sum() } else { share.sum };
+            let total =
+                if is_whole { sum.tree.roots().map(|root| root.total as f64).sum() } else { share.sum };
             let divisor = if share.mean > 0.0 { (total / share.mean).max(1.0) } else { 1.0 };
             if shares.len() == 1 {
-                return Ok(Combined { sum, divisor });
+                return Combined::new(sum, divisor);
             }
+            all.reserve(&sum)?;
             all = blocking(move || {
-                all.add_scaled(&sum, scale / divisor);
+                all.sum.add_scaled(sum, scale / divisor);
                 Ok(all)
             })
             .await?;
         }
-        Ok(Combined { sum: all, divisor: scale })
+        Ok(all)
     }
 
     async fn shares(&self, call: &Call, whole: ProfileQuery) -> Result<Vec<Share>> {

@@ -2,9 +2,9 @@
 
 use arrow_array::ArrayRef;
 use serde::{Deserialize, Serialize};
-use sextant_tables::{ArrowError, Result};
+use sextant_tables::{ArrowError, Detail, Result};
 
-use crate::{Grouping, Merged, Series, merge::StackSums, series::SeriesSums};
+use crate::{Condition, Grouping, Merged, Series, merge::StackSums, series::SeriesSums};
 
 pub(crate) fn invalid_state() -> ArrowError {
     ArrowError::ParseError("invalid partial result of a profile query".to_owned())
@@ -25,6 +25,19 @@ impl Aggregation {
             Self::Series(grouping) => grouping.columns(),
         }
     }
+
+    /// What [`Aggregator::add_batch`] needs of the rows that meet some conditions.
+    pub fn detail(&self, conditions: &[Condition]) -> Detail {
+        match self {
+            Self::Series(_) => Detail::Sums,
+            Self::Merge { with_sources: false }
+                if !conditions.iter().any(|one| matches!(one, Condition::CallSite(_))) =>
+            {
+                Detail::Trees
+            }
+            Self::Merge { .. } => Detail::Rows,
+        }
+    }
 }
 
 pub struct Aggregator(Partial);
@@ -35,9 +48,10 @@ enum Partial {
 }
 
 impl Aggregator {
-    pub fn new(aggregation: &Aggregation) -> Self {
+    /// It keeps about `tree_bytes_max` of the [trees](Detail::Trees) that it gets.
+    pub fn new(aggregation: &Aggregation, tree_bytes_max: usize) -> Self {
         Self(match aggregation {
-            Aggregation::Merge { .. } => Partial::Merge(Box::default()),
+            Aggregation::Merge { .. } => Partial::Merge(Box::new(StackSums::new(tree_bytes_max))),
             Aggregation::Series(grouping) => Partial::Series(SeriesSums::new(grouping.clone())),
         })
     }
@@ -49,10 +63,10 @@ impl Aggregator {
         }
     }
 
-    pub fn state(&self) -> Vec<u8> {
+    pub fn state(&self) -> Result<Vec<u8>> {
         match &self.0 {
             Partial::Merge(merged) => merged.state(),
-            Partial::Series(sums) => sums.state(),
+            Partial::Series(sums) => Ok(sums.state()),
         }
     }
 
@@ -61,6 +75,14 @@ impl Aggregator {
         match &mut self.0 {
             Partial::Merge(merged) => merged.add_state(state),
             Partial::Series(sums) => sums.add_state(state),
+        }
+    }
+
+    /// Adds another aggregator of the same aggregation.
+    pub fn absorb(&mut self, other: Self) -> Result<()> {
+        match (&mut self.0, other.0) {
+            (Partial::Merge(merged), Partial::Merge(other)) => merged.absorb(*other),
+            (_, other) => self.add_state(&Self(other).state()?),
         }
     }
 
@@ -76,9 +98,9 @@ impl Aggregator {
         if let Partial::Series(sums) = &self.0 { sums.size() } else { (0, 0) }
     }
 
-    /// The `nodes_max` largest nodes of a merge; empty for any other aggregation. The other callees of each become one named `other`.
-    pub fn into_pruned(self, nodes_max: usize) -> Merged {
-        if let Partial::Merge(sums) = self.0 { sums.finish(nodes_max) } else { Merged::default() }
+    /// Empty unless the aggregation is a merge.
+    pub fn into_merged(self) -> Result<Merged> {
+        if let Partial::Merge(sums) = self.0 { sums.finish() } else { Ok(Merged::default()) }
     }
 
     /// The series of [`Steps::EachProfile`](crate::Steps::EachProfile), grouped so that no two groups share a profile.

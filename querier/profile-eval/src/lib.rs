@@ -5,14 +5,14 @@
 #![forbid(unsafe_code)]
 
 mod aggregate;
+mod lists;
 mod merge;
 mod reader;
 mod select;
 mod series;
 mod tree;
-mod trie;
 
 pub use aggregate::{Aggregation, Aggregator};
 pub use reader::{Grouping, Merged, Point, ProfileError, ProfileQuery, ProfileReader, Series, Steps};
 pub use select::{Condition, Test};
-pub use tree::{CallTree, Node, NodeId, Place};
+pub use tree::{CallTree, Node, Place};

@@ -39,7 +39,7 @@ impl Call {
         names.retain(|name| !name.is_empty());
         if let Err(index) = names.binary_search_by(|name| name.as_str().cmp(UNKNOWN_SERVICE))
             && !self
-                .texts(Field::Intrinsic(Intrinsic::Status), Some(is_service(UNKNOWN_SERVICE)), range)
+                .texts(Field::Intrinsic(Intrinsic::Kind), Some(is_service(UNKNOWN_SERVICE)), range)
                 .await?
                 .is_empty()
         {
@@ -55,7 +55,18 @@ impl Call {
         filter: Option<FieldExpr>,
         range: TimeRange,
     ) -> Result<Vec<String>> {
-        let values = self.reader.tag_values(&self.tenants, field, filter, range).await?;
+        self.texts_up_to(field, filter, range, None).await
+    }
+
+    /// Like [`Self::texts`], but the search may end once it has `limit` values.
+    pub async fn texts_up_to(
+        &self,
+        field: Field,
+        filter: Option<FieldExpr>,
+        range: TimeRange,
+        limit: Option<usize>,
+    ) -> Result<Vec<String>> {
+        let values = self.reader.tag_values(&self.tenants, field, filter, range, limit).await?;
         let mut texts: Vec<String> = values.into_iter().map(|value| typed_text(value).1).collect();
         texts.sort_unstable();
         texts.dedup();

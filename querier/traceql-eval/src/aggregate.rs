@@ -269,17 +269,6 @@ impl Aggregator {
         Ok(())
     }
 
-    /// Adds an attribute name that is known without reading spans.
-    pub fn add_name(&mut self, scope: Scope, name: &str) {
-        self.cells.series([scope.as_str(), name].map(Scalar::String));
-    }
-
-    pub fn has_name(&self, scope: Scope, name: &str) -> bool {
-        let mut key = Vec::new();
-        [scope.as_str(), name].into_iter().for_each(|part| Scalar::String(part).write_key(&mut key));
-        self.cells.series.contains_key(&key)
-    }
-
     /// The number of series, names or values so far.
     pub fn series(&self) -> usize {
         self.cells.series_count()

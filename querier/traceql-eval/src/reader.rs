@@ -64,12 +64,14 @@ pub trait TraceReader: Send + Sync + 'static {
     ) -> Result<BTreeMap<Scope, Vec<String>>, TraceError>;
 
     /// The distinct values of a field, likewise. An array yields its elements. Strings are sorted, as are numbers.
+    /// With a `limit`, the search may end once it has that many.
     async fn tag_values(
         &self,
         tenants: &[ScopedTenant],
         field: Field,
         filter: Option<FieldExpr>,
         range: TimeRange,
+        limit: Option<usize>,
     ) -> Result<Vec<TagValue>, TraceError>;
 
     /// The calls between different services whose child span starts in the range, sorted by parent and child. If a callee

@@ -1,7 +1,5 @@
 //! Describes the traces that a search finds.
 
-use std::collections::BTreeMap;
-
 use sextant_tables::ArrowError;
 use sextant_traceql::{Field, Intrinsic, Pipeline, Query};
 
@@ -66,19 +64,13 @@ impl Search {
         if spansets.is_empty() {
             return Ok(None);
         }
-        let mut services = BTreeMap::<_, (u32, u32)>::new();
-        for span in 0..trace.len() {
-            let (spans, errors) = services.entry(trace.service(span)).or_default();
-            *spans += 1;
-            *errors += u32::from(trace.has_error(span));
-        }
         let (start_ns, end_ns) = trace.time().into_inner();
         Ok(Some(FoundTrace {
             id: trace.id(),
             root: trace.root().map(|(service, name)| (service.to_owned(), name.to_owned())),
             start_ns,
             duration_ns: end_ns.saturating_sub(start_ns),
-            services: services.into_iter().map(|(service, counts)| (service.to_owned(), counts)).collect(),
+            services: trace.services(),
             spansets,
         }))
     }

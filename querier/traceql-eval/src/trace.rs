@@ -1,6 +1,6 @@
 //! Assembles whole traces from batches of spans in any order.
 
-use std::{cell::OnceCell, cmp::Reverse, ops::RangeInclusive};
+use std::{cell::OnceCell, cmp::Reverse, collections::BTreeMap, ops::RangeInclusive};
 
 use arrow_array::RecordBatch;
 use sextant_tables::{
@@ -86,8 +86,11 @@ fn sorted_places(
             row: row as u32,
         }));
     }
-    // The batches of a block are sorted runs, which this sort merges.
-    places.sort();
+    // A block has a run of each trace for every few seconds. Ordering the runs leaves little to the sort of the spans.
+    let mut runs = Vec::from_iter(places.chunk_by(|a, b| a.trace == b.trace));
+    runs.sort_unstable_by_key(|run| run[0]);
+    let mut places = runs.concat();
+    places.chunk_by_mut(|a, b| a.trace == b.trace).for_each(<[Place]>::sort);
     let is_tied = |a: &Place, b: &Place| (a.trace, a.time, a.id) == (b.trace, b.time, b.id);
     if !places.windows(2).any(|pair| is_tied(&pair[0], &pair[1])) {
         return Ok(places);
@@ -265,6 +268,17 @@ impl<'a> Trace<'a> {
 
     pub(crate) fn has_error(&self, span: usize) -> bool {
         self.text(span, STATUS) == "error"
+    }
+
+    /// For each service, its spans and those with an error.
+    pub(crate) fn services(&self) -> BTreeMap<String, (u32, u32)> {
+        let mut services = hashbrown::HashMap::<_, (u32, u32)>::new();
+        for span in 0..self.len() {
+            let (spans, errors) = services.entry(self.service(span)).or_default();
+            *spans += 1;
+            *errors += u32::from(self.has_error(span));
+        }
+        services.into_iter().map(|(service, counts)| (service.to_owned(), counts)).collect()
     }
 
     /// The service and the name of the root span.

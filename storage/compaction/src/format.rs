@@ -165,7 +165,8 @@ impl Inputs<'_> {
                 None => Ok(Vec::new()),
             };
         }
-        let mut merges = vec![TableMerge::new(table, &blocks, level, &kept, bytes_max)?];
+        let format = self.compaction.manifests.format();
+        let mut merges = vec![TableMerge::new(table, &blocks, (level, format), &kept, bytes_max)?];
         if let Some((key, cutoff)) = table.spec.state_key.zip(cutoff) {
             let expired = within(i64::MIN..=cutoff.saturating_sub(1));
             let mut latest = LatestRows::new(table, key);
@@ -174,7 +175,7 @@ impl Inputs<'_> {
             }
             let latest = self.baseline(table, latest).await?;
             let blocks: Vec<_> = blocks.into_iter().map(|block| block.retaining(latest.clone())).collect();
-            merges.push(TableMerge::new(table, &blocks, BASELINE_LEVEL, &expired, bytes_max)?);
+            merges.push(TableMerge::new(table, &blocks, (BASELINE_LEVEL, format), &expired, bytes_max)?);
         }
         let mut outputs = Vec::new();
         for mut merge in merges {

@@ -161,7 +161,7 @@ impl Step<'_> {
 
         let columns = Vec::from_iter((0..self.table.stored.fields().len()).map(Column::Stored));
         let part_bytes_max = table_block_bytes_max(options, &self.c.memory) as usize;
-        let mut writer = TableWriter::new(self.table, 0);
+        let mut writer = TableWriter::new(self.table, 0, self.c.manifests.format());
         let (mut written, mut run, mut run_bytes) = (Vec::new(), Vec::new(), 0);
         for (meta, selection) in &sources {
             let block = self.open(meta).await?.filtered(vec![latest.clone()]);
@@ -173,7 +173,7 @@ impl Step<'_> {
                 }
                 if writer.size() >= part_bytes_max {
                     written.push(self.upload(writer).await?);
-                    writer = TableWriter::new(self.table, 0);
+                    writer = TableWriter::new(self.table, 0, self.c.manifests.format());
                 }
                 let batch = compacted(&batch).map_err(invalid)?;
                 run_bytes += batch_bytes(&batch);

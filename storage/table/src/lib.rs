@@ -1,7 +1,7 @@
 //! Blocks of tables (`docs/internals/table-format.md`): one Parquet file, its checksums, and for spans an index.
 //!
 //! ```text
-//! write    write_table_block(table, batches) -> Result<Option<BlockFiles>>      write_span_block(&batches), with a SpanIndex
+//! write    write_table_block(table, batches, format) -> Result<Option<BlockFiles>>      write_span_block(&batches), with a SpanIndex
 //! read     TableSource::view(&tenant, table, version) -> TableView      .blocks(..) .open(..) -> TableBlock      .recent(..)
 //! merge    TableMerge, merge_spans
 //! ```
@@ -24,7 +24,9 @@ mod runs;
 mod scan;
 mod snapshot;
 mod spans;
+mod stacks;
 mod state;
+mod summary;
 mod symbols;
 mod view;
 mod write;
@@ -49,8 +51,12 @@ pub use write::{TableWriter, write_table_block};
 const VERSION_KEY: &str = "sextant.version";
 const RESIDUAL_KEYS_KEY: &str = "sextant.residual_keys";
 const ROW_BYTES_KEY: &str = "sextant.row_bytes";
+const SUMMARIES_KEY: &str = "sextant.summaries";
+const STACK_DEPTH_KEY: &str = "sextant.stack_depth";
 
 const VERSION: &str = "1";
+/// The version of a block whose stacks are in trees.
+const TREES_VERSION: &str = "2";
 
 /// The error for rows that cannot become a block.
 pub fn invalid(error: impl std::fmt::Display) -> StorageError {

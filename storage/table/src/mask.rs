@@ -27,6 +27,11 @@ impl Mask {
         BitIndexIterator::new(self.words[..].to_byte_slice(), 0, self.page_rows)
     }
 
+    /// A hash of its rows.
+    pub fn number(&self) -> u128 {
+        xxhash_rust::xxh3::xxh3_128(self.words[..].to_byte_slice())
+    }
+
     /// The rows, or `None` for all.
     pub fn indexes(&self) -> Option<UInt32Array> {
         (self.count < self.page_rows).then(|| {

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use arrow_array::RecordBatch;
 use arrow_row::Rows;
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
+use sextant_proto::FormatVersion;
 use sextant_storage::{BlockFiles, Result};
 use sextant_tables::{Column, Selection, SortKeys, Table, sorted_batches};
 
@@ -46,6 +47,7 @@ impl Input {
 pub struct TableMerge {
     table: Table,
     level: u8,
+    format: FormatVersion,
     output_bytes_max: usize,
     keys: SortKeys,
     inputs: Vec<Input>,
@@ -55,7 +57,7 @@ impl TableMerge {
     pub fn new(
         table: Table,
         blocks: &[TableBlock],
-        level: u8,
+        (level, format): (u8, FormatVersion),
         selection: &Selection,
         output_bytes_max: usize,
     ) -> Result<Self> {
@@ -65,12 +67,12 @@ impl TableMerge {
             pending: VecDeque::new(),
         };
         let keys = SortKeys::new(table).map_err(invalid)?;
-        Ok(Self { table, level, output_bytes_max, keys, inputs: blocks.iter().map(input).collect() })
+        Ok(Self { table, level, format, output_bytes_max, keys, inputs: blocks.iter().map(input).collect() })
     }
 
     /// The next output, or `None` when all rows are written.
     pub async fn next(&mut self) -> Result<Option<BlockFiles>> {
-        let (table, mut writer) = (self.table, TableWriter::new(self.table, self.level));
+        let (table, mut writer) = (self.table, TableWriter::new(self.table, self.level, self.format));
         while writer.size() <= self.output_bytes_max
             && let Some(rows) = self.round().await?
         {

@@ -19,18 +19,18 @@ use sextant_storage::{
     BlockMeta, CacheKey, Checksums, Keep, Objects, ReadCharge, ReadScheduler, ReadStats, Result,
     SparseObject, StorageError, Tombstone, footer_with, names::OPENING,
 };
-use sextant_tables::{Column, Filter, Keys, Layout, Selection, Table};
+use sextant_tables::{Column, Filter, Keys, Layout, Selection, Stacks, Table};
 
 use super::{
-    RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid, opening, snapshot::parquet_object,
-    write::filtered_places,
+    RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, STACK_DEPTH_KEY, SUMMARIES_KEY, TREES_VERSION, VERSION, VERSION_KEY,
+    invalid, opening, snapshot::parquet_object, summary::Summaries, write::filtered_places,
 };
 
 /// What is cached about a block.
 pub(super) struct Opened {
     /// The object that is decoded.
     pub(super) name: &'static str,
-    sums: Checksums,
+    pub(super) sums: Checksums,
     pub(super) reader: ArrowReaderMetadata,
     layout: Arc<Layout>,
     /// The lookup key's index among the Parquet leaves, and its filter for each row group.
@@ -39,6 +39,9 @@ pub(super) struct Opened {
     pub(super) place_blooms: Vec<(usize, Vec<Sbbf>)>,
     /// The average size of a decoded row.
     row_bytes: usize,
+    pub(super) summaries: Summaries,
+    /// The frames of the longest stack in its trees.
+    pub(super) stack_depth: usize,
 }
 
 /// An open block of a table.
@@ -48,6 +51,11 @@ pub struct TableBlock {
     pub(super) objects: Objects,
     pub(super) opened: Arc<Opened>,
     pub(super) layout: Arc<Layout>,
+    /// Whether [`Self::for_columns`] has loaded the symbols, or the footer of the `stacks`.
+    pub(super) has_loaded_lists: bool,
+    pub(super) stacks: Option<Arc<ParquetMetaData>>,
+    /// Those of the last [`Self::for_group`], by their numbers.
+    pub(super) trees: Vec<(usize, Stacks)>,
     /// Text columns, each with the only values that the reader wants.
     pub(super) wanted: Vec<(Column, Vec<String>)>,
     pub(super) deletions: Vec<Filter>,
@@ -86,16 +94,20 @@ async fn load(objects: &Objects, table: Table, stats: &ReadStats) -> Result<Open
         let found = file.key_value_metadata().and_then(|all| all.iter().find(|entry| entry.key == key));
         found.and_then(|entry| entry.value.as_deref()).unwrap_or_default()
     };
-    if entry(VERSION_KEY) != VERSION {
+    if ![VERSION, TREES_VERSION].contains(&entry(VERSION_KEY)) {
         let (object, version) = (objects.path(name), entry(VERSION_KEY));
         return Err(invalid(format!(
-            "{object} has version {version:?}, this release reads version {VERSION}"
+            "{object} has version {version:?}, this release reads versions {VERSION} and {TREES_VERSION}"
         )));
     }
     let schema = parquet_to_arrow_schema(file.schema_descr(), None).map_err(|e| corrupt(&e))?;
     let residual_keys = serde_json::from_str(entry(RESIDUAL_KEYS_KEY)).map_err(|e| corrupt(&e))?;
     let layout = Arc::new(Layout::of_file(table, &schema, residual_keys));
     let row_bytes = entry(ROW_BYTES_KEY).parse().map_err(|e| corrupt(&e))?;
+    let optional = |key| Some(entry(key)).filter(|value| !value.is_empty());
+    let summaries =
+        optional(SUMMARIES_KEY).map_or(Ok(Vec::new()), serde_json::from_str).map_err(|e| corrupt(&e))?;
+    let stack_depth = optional(STACK_DEPTH_KEY).map_or(Ok(0), str::parse).map_err(|e| corrupt(&e))?;
 
     let blooms = match table.spec.lookup_key {
         Some(key) => load_blooms(objects, name, &sums, &footer, key, stats).await?,
@@ -108,7 +120,7 @@ async fn load(objects: &Objects, table: Table, stats: &ReadStats) -> Result<Open
     }
     let options = ArrowReaderOptions::new().with_schema(layout.schema().clone());
     let reader = ArrowReaderMetadata::try_new(footer.clone(), options).map_err(|e| corrupt(&e))?;
-    Ok(Opened { name, sums, reader, layout, blooms, place_blooms, row_bytes })
+    Ok(Opened { name, sums, reader, layout, blooms, place_blooms, row_bytes, summaries, stack_depth })
 }
 
 /// A column's index among the Parquet leaves, and its Bloom filter for each row group. `None` if a group lacks one.
@@ -174,6 +186,9 @@ impl TableBlock {
             objects,
             layout: opened.layout.clone(),
             opened,
+            has_loaded_lists: false,
+            stacks: None,
+            trees: Vec::new(),
             wanted: Vec::new(),
             deletions,
             scope: Vec::new(),

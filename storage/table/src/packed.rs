@@ -109,6 +109,13 @@ impl Packed {
         })
     }
 
+    /// Moves its rows to those of a mask, in a page of `rows`. The others must not be read.
+    pub(super) fn spread(self, mask: &Mask, rows: usize) -> Self {
+        let mut keys = vec![0; rows];
+        mask.rows().enumerate().for_each(|(own, row)| keys[row] = self.key(own) as u16);
+        Self { memory: self.memory + size_of_val(&*keys), keys: Some(keys.into()), ..self }
+    }
+
     /// The rows at some [`Mask::indexes`].
     pub(super) fn take(&self, rows: Option<&UInt32Array>) -> Result<ArrayRef> {
         match (&self.keys, rows) {

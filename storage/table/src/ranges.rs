@@ -11,6 +11,7 @@ impl TableBlock {
     /// Adds the pages and dictionaries from which these columns of some rows are assembled.
     pub fn ranges(&self, read: &RowGroupRead, columns: &[Column], out: &mut ReadRanges) {
         out.add(&self.objects, self.opened.name, self.page_ranges(read, &self.inputs(columns)));
+        self.tree_ranges(read.index, columns, out);
     }
 
     /// The same for columns of the file.

@@ -8,7 +8,7 @@ use arrow_select::filter::filter_record_batch;
 use futures::{FutureExt, Stream, TryFutureExt, TryStreamExt, stream};
 use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, RowSelection};
 use sextant_storage::Result;
-use sextant_tables::{Column, Filter, Layout, Selection, batch_bytes, filter_rows, new_batch};
+use sextant_tables::{Column, Detail, Filter, Layout, Selection, batch_bytes, filter_rows, new_batch};
 
 use super::{BatchSize, RowGroupRead, TableBlock, TraceHashes};
 
@@ -156,7 +156,7 @@ impl Reader {
             self.decoder = None;
             let Some((run, batch_rows)) = self.runs.next() else { return Ok(None) };
             if let Some(run) = self.block.passing(run, batch_rows).await? {
-                self.block = self.block.clone().for_columns(&self.columns).await?;
+                self.block = self.block.clone().for_group(run.index, &self.columns, Detail::Rows).await?;
                 self.dictionary_bytes = self.block.dictionary_bytes(run.index, &self.inputs);
                 self.decoder = Some(self.block.decode(&run, &self.inputs, batch_rows).await?);
             }

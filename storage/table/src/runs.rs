@@ -41,6 +41,9 @@ impl TableBlock {
         if columns.iter().any(|column| column.is_attributes(self.table)) {
             size.rows = size.rows.min(self.rows_in(size.bytes));
         }
+        // No page has the size of the lists that a tree yields.
+        let frames = self.layout.lists_among(columns).count() * self.opened.stack_depth;
+        size.rows = size.rows.min(size.bytes / (size_of::<i32>() * frames).max(1)).max(1);
         let (index, all) = (group.index, self.footer().row_group(group.index).num_rows() as usize);
         let read = |(range, batch_rows): (Range<usize>, usize)| {
             if range.len() == all {

@@ -1,6 +1,6 @@
 //! Reads some pages of a span block. Narrow columns are decoded a page at a time and cached. Conditions run on those first, and
 //! wide columns are then decoded only for the rows that remain. A page that an index has singled out caches those too, if a condition
-//! needs much of them.
+//! needs much of them. An attribute with large values is decoded only for the rows that remain, if those are few.
 
 use std::{ops::Range, sync::Arc};
 
@@ -11,8 +11,10 @@ use futures::{
     stream::{self, BoxStream},
 };
 use parquet::arrow::arrow_reader::RowSelection;
-use sextant_storage::{CHUNK_BYTES, CacheKey, ReadRanges, ReadStats, Result};
-use sextant_tables::{Column, Filter, Selection, batch_bytes, new_batch, size::CELL_BYTES};
+use sextant_storage::{CHUNK_BYTES, CacheKey, ReadRanges, ReadStats, Result, frames::FRAMED_BYTES_MIN};
+use sextant_tables::{
+    Column, Filter, Selection, batch_bytes, new_batch, size::CELL_BYTES, spans::column::ATTRIBUTES,
+};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::{
@@ -29,6 +31,8 @@ const JOINED_ROWS: usize = 256;
 const WIDE_PAGES_MAX: usize = 2;
 /// A condition must then need one of this many rows, since whole pages are decoded.
 const WIDE_ROWS_SHARE: usize = 4;
+/// Large values are decoded for single rows if at most one in this many remains.
+const FEW_ROWS_SHARE: usize = 8;
 
 /// What to read from pages.
 pub struct PageScan {
@@ -87,8 +91,10 @@ impl PageRead {
         let is_wide = columns.iter().any(|column| column.is_attributes(self.block.table));
         for column in columns {
             let key = self.key(column);
-            let missing =
-                self.pages.iter().filter(|page| is_wide || !out.has_decoded(&self.block.objects, &key(page)));
+            let missing = self
+                .pages
+                .iter()
+                .filter(|page| is_wide || !out.has_decoded(&self.block.objects, &key(page, None)));
             let read = self.rows(missing.map(|page| page.rows.clone()));
             if read.rows.as_ref().is_some_and(RowSelection::selects_any) {
                 self.block.ranges(&read, std::slice::from_ref(column), out);
@@ -109,7 +115,9 @@ impl PageRead {
         let mut live = Vec::from_iter(self.pages.iter().map(|page| (page, Mask::all(page.rows.len()))));
         // Keys are the most selective. Few pages need the filter on time.
         let keys = scan.selection.filters(block.table, &scan.selection.time);
-        for filters in [&keys, &block.scope, &scan.filters, &block.deletions] {
+        let mut own = scan.filters.clone();
+        own.sort_by_cached_key(|filter| filter.columns.iter().any(|column| self.has_large_values(column)));
+        for filters in [&keys, &block.scope, &own, &block.deletions] {
             for filter in filters {
                 self.apply(filter, &mut live, &mut wide, false, &scan).await?;
             }
@@ -150,9 +158,7 @@ impl PageRead {
             });
             return Ok(stream::iter(batches).boxed());
         }
-        let rows = self.rows(live.iter().flat_map(|(page, mask)| {
-            mask.rows().map(|row| page.rows.start + row..page.rows.start + row + 1)
-        }));
+        let rows = self.live_rows(live.iter());
         let block = TableBlock {
             deletions: Vec::new(),
             scope: Vec::new(),
@@ -194,17 +200,23 @@ impl PageRead {
         scan: &PageScan,
     ) -> Result<Option<Vec<Vec<Arc<Packed>>>>> {
         let (cache, mut all, mut cached) = (self.block.objects.cache(), Vec::with_capacity(columns.len()), 0);
-        let is_cached = |column: &Column| live.iter().all(|(page, _)| cache.has(&self.key(column)(page)));
+        let is_cached =
+            |column: &Column| live.iter().all(|(page, _)| cache.has(&self.key(column)(page, None)));
         let mut wide = columns.iter().filter(|column| column.is_attributes(self.block.table));
         if !decodes_wide && !wide.all(is_cached) {
             return Ok(None);
         }
+        let are_few = live.iter().map(|(_, mask)| mask.count).sum::<usize>() * FEW_ROWS_SHARE
+            <= live.iter().map(|(page, _)| page.rows.len()).sum();
         for column in columns {
+            let is_part = are_few && !is_cached(column) && self.has_large_values(column);
             let key = self.key(column);
-            let mut pages = Vec::from_iter(live.iter().map(|(page, _)| cache.parsed::<Packed>(&key(page))));
+            let mut pages = Vec::from_iter(
+                live.iter().map(|(page, mask)| cache.parsed::<Packed>(&key(page, is_part.then_some(mask)))),
+            );
             cached += pages.iter().flatten().map(|page| page.memory).sum::<usize>();
             if pages.iter().any(Option::is_none)
-                && !self.decode(column, live, &mut pages, scan).boxed().await?
+                && !self.decode(column, (live, is_part), &mut pages, scan).boxed().await?
             {
                 return Ok(None);
             }
@@ -214,53 +226,99 @@ impl PageRead {
         Ok(Some(all))
     }
 
-    /// Fills in the missing pages, unless the column is too wide.
+    /// Whether an attribute's dictionary has [frames](sextant_storage::frames).
+    fn has_large_values(&self, column: &Column) -> bool {
+        let Column::Attribute(ATTRIBUTES, _) = column else { return false };
+        let (group, promoted) =
+            (self.block.footer().row_group(self.group), self.block.layout().promoted_inputs(column));
+        // Promoted columns come last, and have one leaf each.
+        let more_leaves = group.num_columns() - self.block.layout().schema().fields().len();
+        promoted
+            .into_iter()
+            .any(|index| group.column(index + more_leaves).uncompressed_size() >= FRAMED_BYTES_MIN as i64)
+    }
+
+    /// Fills in the missing pages, unless the column is too wide. With `is_part`, they have only their live rows.
     async fn decode(
         &self,
         column: &Column,
-        live: &[Live<'_>],
+        (live, is_part): (&[Live<'_>], bool),
         pages: &mut [Option<Arc<Packed>>],
         scan: &PageScan,
     ) -> Result<bool> {
         let (block, key) = (&self.block, self.key(column));
         let missing = Vec::from_iter((0..pages.len()).filter(|&page| pages[page].is_none()));
-        let read = self.rows(missing.iter().map(|&page| live[page].0.rows.clone()));
+        let mut read = self.rows(missing.iter().map(|&page| live[page].0.rows.clone()));
         let size = BatchSize { rows: PAGE_ROWS, bytes: scan.batch_bytes, is_filtered: false };
         if block.runs(&read, std::slice::from_ref(column), size).iter().any(|(_, rows)| *rows < PAGE_ROWS) {
             return Ok(false);
         }
+        if is_part {
+            read = self.live_rows(missing.iter().map(|&page| &live[page]));
+        }
         let (inputs, mut memory) = (block.inputs([column]), 0);
-        let (mut batches, _) = block.decode(&read, &inputs, PAGE_ROWS).await?;
-        for page in missing {
-            let file = batches.next().transpose().map_err(|e| block.corrupt(e))?;
-            let file = file.filter(|file| file.num_rows() == live[page].0.rows.len());
-            let file = file.ok_or_else(|| block.corrupt("a page lacks rows"))?;
-            let packed = assemble(block.layout(), &inputs, &file, column).and_then(Packed::new);
-            let packed = Arc::new(packed.map_err(|e| block.corrupt(e))?);
+        let (mut batches, _) =
+            block.decode(&read, &inputs, if is_part { usize::MAX } else { PAGE_ROWS }).await?;
+        let mut rest: Option<RecordBatch> = None;
+        for index in missing {
+            let (page, mask) = &live[index];
+            let rows = if is_part { mask.count } else { page.rows.len() };
+            let file =
+                rest.take().map(Ok).or_else(|| batches.next()).transpose().map_err(|e| block.corrupt(e))?;
+            let file = file
+                .filter(|file| file.num_rows() >= rows)
+                .ok_or_else(|| block.corrupt("a page lacks rows"))?;
+            rest = (file.num_rows() > rows).then(|| file.slice(rows, file.num_rows() - rows));
+            let file = if rest.is_some() { file.slice(0, rows) } else { file };
+            let packed = assemble(block.layout(), &inputs, &file, column)
+                .and_then(Packed::new)
+                .map_err(|e| block.corrupt(e))?;
+            let packed = Arc::new(if is_part { packed.spread(mask, page.rows.len()) } else { packed });
             memory += packed.memory;
             if memory > 2 * scan.batch_bytes {
                 return Ok(false);
             }
-            block.objects.cache().put_parsed(key(live[page].0), packed.clone(), packed.memory);
-            pages[page] = Some(packed);
+            block.objects.cache().put_parsed(
+                key(page, is_part.then_some(mask)),
+                packed.clone(),
+                packed.memory,
+            );
+            pages[index] = Some(packed);
         }
         Ok(true)
     }
 
-    fn key(&self, column: &Column) -> impl Fn(&SpanPage) -> CacheKey + use<> {
-        let (block, column) = (
-            self.block.meta().id,
-            match column {
-                Column::Stored(index) => *index as u128,
-                Column::Attribute(index, key) => xxh3_128_with_seed(key.as_bytes(), *index as u64),
-            },
-        );
-        move |page| CacheKey::Decoded(block, column, page.group as u32, page.rows.start as u32)
+    /// The cache key of a page, or of only some of its rows.
+    fn key(&self, column: &Column) -> impl Fn(&SpanPage, Option<&Mask>) -> CacheKey + use<> {
+        let (block, column) = (self.block.meta().id, column_number(column));
+        move |page, rows| {
+            CacheKey::Decoded(
+                block,
+                column ^ rows.map_or(0, Mask::number),
+                page.group as u32,
+                page.rows.start as u32,
+            )
+        }
+    }
+
+    fn live_rows<'a>(&self, live: impl Iterator<Item = &'a Live<'a>>) -> RowGroupRead {
+        self.rows(
+            live.flat_map(|(page, mask)| {
+                mask.rows().map(|row| page.rows.start + row..page.rows.start + row + 1)
+            }),
+        )
     }
 
     fn rows(&self, ranges: impl Iterator<Item = Range<usize>>) -> RowGroupRead {
         let all = self.block.footer().row_group(self.group).num_rows() as usize;
         RowGroupRead { index: self.group, rows: Some(RowSelection::from_consecutive_ranges(ranges, all)) }
+    }
+}
+
+fn column_number(column: &Column) -> u128 {
+    match column {
+        Column::Stored(index) => *index as u128,
+        Column::Attribute(index, key) => xxh3_128_with_seed(key.as_bytes(), *index as u64),
     }
 }
 

@@ -13,7 +13,8 @@ pub(super) fn parquet_object(table: Table, block: &BlockMeta) -> &'static str {
 /// A part with the rows of a writer, which may have none.
 pub fn part_files(table: Table, mut copies: TableWriter) -> Result<BlockFiles> {
     let mut objects = copies.objects(names::INDEX)?;
-    let empty = TableWriter::new(table, 0).objects(names::ROWS)?;
+    let empty =
+        TableWriter::new(table, 0, sextant_proto::FormatVersion::OLDEST_WRITTEN).objects(names::ROWS)?;
     objects.extend(empty.into_iter().filter(|(name, _)| *name == names::ROWS));
     Ok(BlockFiles::new(table.name(), BlockId::generate(), 0, objects))
 }

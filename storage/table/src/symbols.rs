@@ -1,21 +1,16 @@
-//! The object with a block's symbols: a JSON array of texts, compressed with zstd.
+//! The object with the symbols of a block of version 1: a JSON array of texts, compressed with zstd.
 
 use std::sync::Arc;
 
 use arrow_array::{Array, StringArray};
 use bytes::Bytes;
-use sextant_compile_once::compile_once;
 use sextant_storage::{CacheKey, Result, names::SYMBOLS};
-use sextant_tables::Column;
 
-use super::{TableBlock, invalid};
-
-/// Names share long parts, which this level finds and the default does not.
-const ZSTD_LEVEL: i32 = 9;
+use super::{TableBlock, invalid, stacks::SYMBOLS_ZSTD_LEVEL};
 
 pub(super) fn encode(symbols: &[&str]) -> Result<Bytes> {
     let json = serde_json::to_vec(symbols).map_err(invalid)?;
-    Ok(zstd::bulk::compress(&json, ZSTD_LEVEL).map_err(invalid)?.into())
+    Ok(zstd::bulk::compress(&json, SYMBOLS_ZSTD_LEVEL).map_err(invalid)?.into())
 }
 
 fn decode(bytes: &[u8]) -> std::io::Result<StringArray> {
@@ -24,12 +19,7 @@ fn decode(bytes: &[u8]) -> std::io::Result<StringArray> {
 }
 
 impl TableBlock {
-    /// Loads the block's symbols if any of the columns needs them.
-    #[compile_once]
-    pub async fn for_columns(mut self, columns: &[Column]) -> Result<Self> {
-        if !columns.iter().any(|column| self.layout.lacks_symbols(column)) {
-            return Ok(self);
-        }
+    pub(super) async fn with_symbols(mut self) -> Result<Self> {
         let key = CacheKey::Symbols(self.meta().id);
         let symbols: Arc<StringArray> = match self.objects.cache().parsed(&key) {
             Some(symbols) => symbols,

@@ -12,10 +12,18 @@ use parquet::{
     },
     schema::types::ColumnPath,
 };
+use sextant_proto::FormatVersion;
 use sextant_storage::{BlockFiles, BlockId, Result, names};
-use sextant_tables::{Layout, ResidualKeys, Table, batch_bytes, profiles, sorted_batches};
+use sextant_tables::{
+    Layout, ResidualKeys, TREE_COLUMN, Table, batch_bytes, profiles, sorted_batches, summary::ProfileSums,
+};
 
-use super::{RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, VERSION, VERSION_KEY, invalid, symbols};
+use super::{
+    RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, STACK_DEPTH_KEY, TREES_VERSION, VERSION, VERSION_KEY, invalid,
+    stacks::{StacksWriter, TREE_BYTES},
+    summary::{self, Summaries},
+    symbols,
+};
 
 const ROW_GROUP_ROWS: usize = 128 << 10;
 const ROW_GROUP_BYTES: usize = 32 << 20;
@@ -36,8 +44,12 @@ pub(super) const SAMPLE_ROWS: usize = 16 << 10;
 const SAMPLE_BYTES: usize = 16 << 20;
 
 /// Writes stored rows, in any order, as a block. Returns `None` if there are none.
-pub fn write_table_block(table: Table, batches: Vec<RecordBatch>) -> Result<Option<BlockFiles>> {
-    let mut writer = TableWriter::new(table, 0);
+pub fn write_table_block(
+    table: Table,
+    batches: Vec<RecordBatch>,
+    format: FormatVersion,
+) -> Result<Option<BlockFiles>> {
+    let mut writer = TableWriter::new(table, 0, format);
     for batch in sorted_batches(table, batches).map_err(invalid)? {
         writer.push(batch.map_err(invalid)?)?;
     }
@@ -47,17 +59,27 @@ pub fn write_table_block(table: Table, batches: Vec<RecordBatch>) -> Result<Opti
 pub struct TableWriter {
     table: Table,
     level: u8,
+    format: FormatVersion,
     /// Rows that wait for the layout.
     sample: Vec<RecordBatch>,
-    file: Option<(Layout, ArrowWriter<Vec<u8>>)>,
+    file: Option<OpenFile>,
     time: (i64, i64),
     rows: usize,
     bytes: usize,
 }
 
 impl TableWriter {
-    pub fn new(table: Table, level: u8) -> Self {
-        Self { table, level, sample: Vec::new(), file: None, time: (i64::MAX, i64::MIN), rows: 0, bytes: 0 }
+    pub fn new(table: Table, level: u8, format: FormatVersion) -> Self {
+        Self {
+            table,
+            level,
+            format,
+            sample: Vec::new(),
+            file: None,
+            time: (i64::MAX, i64::MIN),
+            rows: 0,
+            bytes: 0,
+        }
     }
 
     /// Adds rows. A block can only be merged if they sort after all earlier ones.
@@ -71,42 +93,31 @@ impl TableWriter {
     }
 
     fn write_sample(&mut self) -> Result<()> {
-        let (layout, writer) = match &mut self.file {
+        let file = match &mut self.file {
             Some(file) => file,
             None => {
-                let layout = Layout::choose(self.table, &self.sample).map_err(invalid)?;
-                let options = ArrowWriterOptions::new()
-                    .with_properties(properties(self.table, &layout)?)
-                    .with_skip_arrow_metadata(true);
-                let writer = ArrowWriter::try_new_with_options(Vec::new(), layout.schema().clone(), options);
-                self.file.insert((layout, writer.map_err(invalid)?))
+                let layout = Layout::choose(self.table, &self.sample, self.format >= FormatVersion::V5);
+                self.file.insert(OpenFile::new(self.table, layout.map_err(invalid)?)?)
             }
         };
-        for batch in self.sample.drain(..) {
-            writer.write(&layout.split(&batch).map_err(invalid)?).map_err(invalid)?;
-        }
-        Ok(())
+        self.sample.drain(..).try_for_each(|batch| file.write(&batch))
     }
 
     /// The approximate size of the block so far.
     pub fn size(&self) -> usize {
-        self.file.as_ref().map_or(0, |(layout, writer)| {
-            writer.bytes_written() + writer.in_progress_size() + layout.new_symbol_bytes()
+        self.file.as_ref().map_or(0, |OpenFile { layout, rows, stacks, .. }| {
+            let lists = stacks.as_ref().map_or_else(|| layout.new_list_bytes(), StacksWriter::bytes);
+            rows.bytes_written() + rows.in_progress_size() + lists
         })
     }
 
-    /// Ends the Parquet file. Returns it under this name, and its symbols.
+    /// Ends the Parquet file. Returns it under this name, and its stacks.
     pub(super) fn objects(&mut self, name: &'static str) -> Result<Vec<(&'static str, Bytes)>> {
         self.write_sample()?;
-        let (layout, mut writer) = self.file.take().expect("writing the sample opens the file");
-        for entry in footer_entries(layout.residual_keys(), self.bytes / self.rows.max(1))? {
-            writer.append_key_value_metadata(entry);
-        }
-        let mut objects = vec![(name, writer.into_inner().map_err(invalid)?.into())];
-        if let Some(texts) = layout.new_symbols() {
-            objects.push((names::SYMBOLS, symbols::encode(&texts)?));
-        }
-        Ok(objects)
+        self.file
+            .take()
+            .expect("writing the sample opens the file")
+            .finish(name, self.bytes / self.rows.max(1))
     }
 
     pub(super) fn finish(mut self) -> Result<Option<BlockFiles>> {
@@ -122,9 +133,91 @@ impl TableWriter {
     }
 }
 
-pub(super) fn footer_entries(residual_keys: &ResidualKeys, row_bytes: usize) -> Result<[KeyValue; 3]> {
+struct OpenFile {
+    layout: Layout,
+    rows: ArrowWriter<Vec<u8>>,
+    stacks: Option<StacksWriter>,
+    /// Those of the open row group, if the table has profiles.
+    sums: Option<ProfileSums>,
+    summaries: Summaries,
+}
+
+impl OpenFile {
+    fn new(table: Table, layout: Layout) -> Result<Self> {
+        let options = ArrowWriterOptions::new()
+            .with_properties(properties(table, &layout)?)
+            .with_skip_arrow_metadata(true);
+        Ok(Self {
+            rows: ArrowWriter::try_new_with_options(Vec::new(), layout.schema().clone(), options)
+                .map_err(invalid)?,
+            stacks: layout.schema().column_with_name(TREE_COLUMN).map(|_| StacksWriter::new()).transpose()?,
+            sums: (table == profiles::table()).then(ProfileSums::default),
+            summaries: Vec::new(),
+            layout,
+        })
+    }
+
+    fn write(&mut self, batch: &RecordBatch) -> Result<()> {
+        if self.stacks.is_some() && self.layout.new_list_bytes() >= TREE_BYTES {
+            self.end_trees()?;
+        } else if self.rows.in_progress_rows() + batch.num_rows() > ROW_GROUP_ROWS
+            || self.rows.in_progress_size() >= ROW_GROUP_BYTES
+        {
+            self.end_group()?;
+        }
+        self.sums.iter_mut().try_for_each(|sums| sums.add(batch)).map_err(invalid)?;
+        self.rows.write(&self.layout.split(batch).map_err(invalid)?).map_err(invalid)
+    }
+
+    fn end_group(&mut self) -> Result<()> {
+        self.rows.flush().map_err(invalid)?;
+        let Some(sums) = self.sums.as_mut().map(std::mem::take) else { return Ok(()) };
+        if let Some(stored) = summary::encode(sums.finish().map_err(invalid)?)? {
+            let start = self.rows.bytes_written() as u64;
+            self.rows.write_all(&stored).map_err(invalid)?;
+            self.summaries.resize(self.rows.flushed_row_groups().len() - 1, None);
+            self.summaries.push(Some(start..start + stored.len() as u64));
+        }
+        Ok(())
+    }
+
+    /// All rows of a row group refer to the same trees.
+    fn end_trees(&mut self) -> Result<()> {
+        self.end_group()?;
+        let Some(stacks) = &mut self.stacks else { return Ok(()) };
+        self.layout.take_trees().map_err(invalid)?.iter().try_for_each(|tree| stacks.push(tree))
+    }
+
+    fn finish(mut self, name: &'static str, row_bytes: usize) -> Result<Vec<(&'static str, Bytes)>> {
+        self.end_trees()?;
+        let Self { layout, mut rows, stacks, summaries, .. } = self;
+        let version = if stacks.is_some() { TREES_VERSION } else { VERSION };
+        let depth =
+            stacks.as_ref().map(|stacks| KeyValue::new(STACK_DEPTH_KEY.to_owned(), stacks.depth.to_string()));
+        for entry in footer_entries(version, layout.residual_keys(), row_bytes)?
+            .into_iter()
+            .chain(depth)
+            .chain(summary::footer_entry(&summaries)?)
+        {
+            rows.append_key_value_metadata(entry);
+        }
+        let mut objects = vec![(name, rows.into_inner().map_err(invalid)?.into())];
+        if let Some(stacks) = stacks {
+            objects.push((names::STACKS, stacks.finish()?));
+        } else if let Some(texts) = layout.new_symbols() {
+            objects.push((names::SYMBOLS, symbols::encode(&texts)?));
+        }
+        Ok(objects)
+    }
+}
+
+pub(super) fn footer_entries(
+    version: &str,
+    residual_keys: &ResidualKeys,
+    row_bytes: usize,
+) -> Result<[KeyValue; 3]> {
     let entries = [
-        (VERSION_KEY, VERSION.to_owned()),
+        (VERSION_KEY, version.to_owned()),
         (RESIDUAL_KEYS_KEY, serde_json::to_string(residual_keys).map_err(invalid)?),
         (ROW_BYTES_KEY, row_bytes.to_string()),
     ];
@@ -144,7 +237,7 @@ pub(super) fn encodings(
     for field in fields {
         let path = || ColumnPath::from(field.name().as_str());
         properties = match field.data_type() {
-            DataType::Timestamp(..) | DataType::Int64 | DataType::Float64 => properties
+            DataType::Timestamp(..) | DataType::Int32 | DataType::Int64 | DataType::Float64 => properties
                 .set_column_dictionary_enabled(path(), false)
                 .set_column_encoding(path(), Encoding::BYTE_STREAM_SPLIT),
             DataType::FixedSizeBinary(_) | DataType::Binary => {
@@ -170,8 +263,8 @@ fn properties(table: Table, layout: &Layout) -> Result<WriterProperties> {
     let mut properties =
         encodings(fields, if table.lookup_key.is_some() { PAGE_ROWS } else { SCANNED_PAGE_ROWS })
             .map_err(invalid)?
-            .set_max_row_group_row_count(Some(ROW_GROUP_ROWS))
-            .set_max_row_group_bytes(Some(ROW_GROUP_BYTES));
+            .set_max_row_group_row_count(None)
+            .set_column_statistics_enabled(TREE_COLUMN.into(), EnabledStatistics::Chunk);
     for (index, field) in fields.iter().enumerate() {
         let path = || ColumnPath::from(field.name().as_str());
         // Other columns are in no order, so their statistics would prune nothing.

@@ -345,7 +345,9 @@ impl World {
         let with_shard = |batch| origin::with_shard(spans::table(), batch, range.shard).unwrap();
         let rows = if self.has_shard_column { rows.iter().map(with_shard).collect() } else { rows.clone() };
         let (tenant, mut blocks) = (TenantId::anonymous(), Vec::new());
-        if let Some(mut files) = write_table_block(spans::table(), rows).unwrap() {
+        if let Some(mut files) =
+            write_table_block(spans::table(), rows, sextant_proto::FormatVersion::CURRENT).unwrap()
+        {
             files.meta.log = vec![range];
             upload_block(self.manifests.store(), &tenant, &files).await.unwrap();
             blocks.push(files.meta);

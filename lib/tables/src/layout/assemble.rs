@@ -7,7 +7,7 @@ use arrow_array::{
     types::{Float64Type, Int32Type, Int64Type},
 };
 
-use super::{Kind, Layout, Promoted, symbols};
+use super::{Kind, Layout, Lists, Promoted, symbols};
 use crate::{
     ArrowError, Column, Result, attribute_sets,
     attributes::{self, Value},
@@ -58,6 +58,11 @@ impl Layout {
         self.promoted_for(column).iter().map(|promoted| promoted.index).chain(self.base(column)).collect()
     }
 
+    /// The promoted columns among those.
+    pub fn promoted_inputs(&self, column: &Column) -> Vec<usize> {
+        self.promoted_for(column).iter().map(|promoted| promoted.index).collect()
+    }
+
     /// Computes a column of a layout from [`Layout::of_file`]. `input` provides the file's columns by index.
     pub fn assemble<'a>(
         &self,
@@ -70,8 +75,15 @@ impl Layout {
             && self.holds_symbols(*index)
         {
             let unloaded =
-                || ArrowError::InvalidArgumentError("the block's symbols are not loaded".to_owned());
-            return symbols::decode(numbers, self.symbols.as_ref().ok_or_else(unloaded)?);
+                || ArrowError::InvalidArgumentError("the block's stacks are not loaded".to_owned());
+            return match (&self.lists, numbers.as_primitive_opt::<Int32Type>(), numbers.as_dictionary_opt()) {
+                (Lists::Trees(trees, gives_trees), Some(numbers), _) => {
+                    let (_, tree) = trees.iter().find(|(own, _)| own == index).ok_or_else(unloaded)?;
+                    if *gives_trees { tree.column(numbers.clone()) } else { symbols::of_tree(numbers, tree) }
+                }
+                (Lists::Symbols(symbols), _, Some(texts)) => symbols::of_texts(texts, symbols),
+                _ => Err(unloaded()),
+            };
         }
         let Column::Attribute(_, key) = column else {
             return match base {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use arrow_array::{
-    ArrayRef, RecordBatch,
+    ArrayRef, Int32Array, RecordBatch,
     builder::{BinaryBuilder, BooleanBuilder, Float64Builder, Int64Builder, StringBuilder},
 };
 use hashbrown::HashMap;
 
-use super::{Kind, Layout, VALUE_BYTES_MAX, attribute_columns};
+use super::{Kind, Layout, Lists, VALUE_BYTES_MAX, attribute_columns, list_columns};
 use crate::{
     Column, Result, attribute_sets,
     attributes::{self, Value},
@@ -125,10 +125,19 @@ impl Layout {
             drop(by_key);
             self.residual_keys.extend(residual_keys.map(|keys| (name, keys)));
         }
-        for (column, array) in arrays.iter_mut().enumerate().take(self.table.position) {
-            if self.holds_symbols(column) {
-                *array = self.new_symbols.encode(array)?;
+        match &mut self.lists {
+            Lists::NewTrees(first, trees) => {
+                for (column, tree) in list_columns(self.table).zip(trees) {
+                    arrays[column] = tree.encode(&arrays[column])?;
+                }
+                arrays.push(Arc::new(Int32Array::from_value(*first, rows)));
             }
+            Lists::NewSymbols(symbols) => {
+                for column in list_columns(self.table) {
+                    arrays[column] = symbols.encode(&arrays[column])?;
+                }
+            }
+            _ => {}
         }
         RecordBatch::try_new(self.schema.clone(), arrays)
     }

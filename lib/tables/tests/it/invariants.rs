@@ -55,16 +55,22 @@ fn a_damaged_packed_batch_is_an_error_or_has_valid_rows() {
 
 #[test]
 fn every_column_and_attribute_is_assembled_as_it_was_split() {
-    for table in Table::all() {
+    for (table, allows_trees) in Table::all().into_iter().flat_map(|table| [(table, false), (table, true)]) {
         let batch = stored(table, 0..200, 1);
-        let mut writer = Layout::choose(table, std::slice::from_ref(&batch)).unwrap();
+        let mut writer = Layout::choose(table, std::slice::from_ref(&batch), allows_trees).unwrap();
         let file = writer.split(&batch).unwrap();
         if table.name() == "spans" {
             let has = |key| file.column_by_name(&format!("attributes.{key}")).is_some();
             assert_eq!(["mixed:int", "mixed:string", "rare7:string"].map(has), [true, true, false]);
         }
-        let reader = Layout::of_file(table, writer.schema(), writer.residual_keys().clone())
-            .with_symbols(Arc::new(writer.new_symbols().unwrap_or_default().into()));
+        let reader = Layout::of_file(table, writer.schema(), writer.residual_keys().clone());
+        let reader = if allows_trees {
+            let all = Vec::from_iter((0..table.position).map(Column::Stored));
+            let lists = reader.lists_among(&all).map(|(column, _)| column);
+            reader.with_trees(lists.zip(writer.take_trees().unwrap()).collect(), false)
+        } else {
+            reader.with_symbols(Arc::new(writer.new_symbols().unwrap_or_default().into()))
+        };
         let arrays = file.columns().iter().zip(reader.schema().fields());
         let arrays = Vec::from_iter(arrays.map(|(array, field)| cast(array, field.data_type()).unwrap()));
         let keys = ["array", "even", "fraction", "group.name", "mixed", "rare7", "text", "absent"];

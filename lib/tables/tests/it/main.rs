@@ -3,3 +3,4 @@
 mod invariants;
 mod scope;
 mod spans;
+mod stacks;

@@ -10,6 +10,7 @@ mod limits;
 mod log_plans;
 mod log_scripts;
 mod log_sql;
+mod metric_lists;
 mod repairs;
 mod result_cache;
 mod rollups;

@@ -7,9 +7,15 @@ use sextant_distributor::{Distributor, DistributorConfig};
 use sextant_grpc::plain_connect;
 use sextant_ingester::{Ingester, IngesterConfig};
 use sextant_limits::LimitsHandle;
-use sextant_model::TenantId;
+use sextant_model::{ScopedTenant, TenantId};
+use sextant_proto::FormatVersion;
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig, Workers};
-use sextant_storage::{BlockCache, ManifestOptions, Manifests, StoreOptions, open_store};
+use sextant_shard::ShardClient;
+use sextant_storage::{
+    BlockCache, Manifest, ManifestOptions, Manifests, StoreOptions, open_store, upload_block,
+};
+use sextant_storage_table::{TableSource, write_table_block};
+use sextant_tables::{Column, Selection, Signal, Table};
 
 /// The roles.
 pub struct Stack {
@@ -72,6 +78,24 @@ impl Stack {
     pub async fn flush_and_compact(&self, tenant: &TenantId) {
         self.ingester.flush_now().await.unwrap();
         self.compactor.compact(tenant).await.unwrap();
+    }
+
+    /// Stores the rows in the only shard of another stack as earlier releases did: spans without an index, and stacks without trees.
+    pub async fn add_released_block(&self, other: &Self, tenant: &ScopedTenant, table: Table) {
+        let DataSource { manifests, shards, cache, .. } = other.source.clone();
+        let view = TableSource { manifests, shards, cache }.view(tenant, table, None).await.unwrap();
+        let shard = other.ingester.shards_of(tenant).next().unwrap();
+        let columns = Vec::from_iter((0..=table.position).map(Column::Stored));
+        let rows = view.recent(shard, &columns, &Selection::default()).await.unwrap();
+        let files = write_table_block(table, rows.batches, FormatVersion::V4).unwrap().unwrap();
+        upload_block(&self.source.store, tenant, &files).await.unwrap();
+        let add = |old: &Manifest| {
+            let mut new = old.clone();
+            new.blocks.push(files.meta.clone());
+            Ok(new)
+        };
+        let manifests = self.source.manifests.of(Signal::Table(table));
+        manifests.commit_blocks(tenant, &[files.meta.id], add).await.unwrap();
     }
 }
 

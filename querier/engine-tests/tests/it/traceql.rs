@@ -4,6 +4,7 @@ mod extents;
 mod joins;
 mod layouts;
 mod limits;
+mod lists;
 mod pruning;
 mod rules;
 mod scopes;

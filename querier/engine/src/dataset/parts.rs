@@ -208,6 +208,8 @@ pub struct SelectParts {
     plan: OnceLock<ReadPlan>,
     stats: Arc<ReadStats>,
     limits: SelectLimits,
+    /// Whether a later read might exceed the limits.
+    pub(crate) is_near_limits: bool,
     samples: AtomicUsize,
     budget: Arc<ReadBudget>,
     /// The tenant label to add, if the query reads several tenants.
@@ -257,7 +259,9 @@ impl SelectParts {
                 intervals(several, &cuts)
             }
         };
+        let series: usize = sources.iter().map(Source::len).sum();
         Ok(Self {
+            is_near_limits: series > limits.series_max || all > limits.samples_max / 2,
             sources: sources.into(),
             parts: parts.into(),
             order: ReadOrder::Lanes(least),

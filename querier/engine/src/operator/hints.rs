@@ -1,6 +1,12 @@
-//! What a scan learns, while its plan runs, about the rows that the joins and sorts above it will discard (ADR 41).
+//! What a scan learns, while its plan runs, about the rows that the joins, sorts and aggregations above it will discard (ADR 41).
 
-use std::{ops::RangeInclusive, sync::Arc};
+use std::{
+    ops::RangeInclusive,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use arrow_array::RecordBatch;
 use arrow_schema::{DataType, Schema};
@@ -58,11 +64,23 @@ pub(crate) enum Hint {
 
 /// The hints that a scan has received.
 #[derive(Clone, Default)]
-pub(crate) struct Hints(Arc<Mutex<Vec<(Target, Hint)>>>);
+pub(crate) struct Hints {
+    of_columns: Arc<Mutex<Vec<(Target, Hint)>>>,
+    is_distinct: Arc<AtomicBool>,
+}
 
 impl Hints {
     pub fn add(&self, target: Target, hint: Hint) {
-        self.0.lock().push((target, hint));
+        self.of_columns.lock().push((target, hint));
+    }
+
+    pub fn set_distinct(&self) {
+        self.is_distinct.store(true, Relaxed);
+    }
+
+    /// Whether the result is the same however often each row comes.
+    pub fn is_distinct(&self) -> bool {
+        self.is_distinct.load(Relaxed)
     }
 
     /// The only strings that some targets may have, from the joins that have read their other input by now.
@@ -79,12 +97,12 @@ impl Hints {
             },
             Hint::Bound(_) => None,
         };
-        self.0.lock().iter().filter_map(complete).collect()
+        self.of_columns.lock().iter().filter_map(complete).collect()
     }
 
     /// The column by which only the first rows are needed.
     pub fn bound(&self) -> Option<(usize, SortBound)> {
-        self.0.lock().iter().find_map(|(target, hint)| match hint {
+        self.of_columns.lock().iter().find_map(|(target, hint)| match hint {
             Hint::Bound(bound) if target.entry.is_none() => Some((target.column, bound.clone())),
             _ => None,
         })

@@ -104,7 +104,7 @@ impl AggregateUDFImpl for Aggregate {
         let description = call.exprs.first().and_then(|first| first.downcast_ref::<Literal>());
         let text = description.and_then(|description| description.value().try_as_str()?);
         let aggregation = serde_json::from_str(text.unwrap_or_default()).map_err(invalid)?;
-        Ok(Box::new(Partial(Aggregator::new(&aggregation))))
+        Ok(Box::new(Partial(Aggregator::new(&aggregation, 0))))
     }
 }
 
@@ -130,7 +130,7 @@ impl Accumulator for Partial {
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::LargeBinary(Some(self.0.state())))
+        Ok(ScalarValue::LargeBinary(Some(self.0.state()?)))
     }
 
     fn size(&self) -> usize {

@@ -9,12 +9,13 @@ use sextant_tables::profiles;
 
 use super::Querier;
 use crate::{
+    error::QueryError,
     metrics::Language,
     profiles::aggregate_profiles,
     table::{Footprint, TableSession, table_query},
 };
 
-/// What a node takes in a response. A merge keeps no more nodes than a response could have.
+/// What a node takes in a response.
 const NODE_BYTES: usize = 512;
 
 impl Querier {
@@ -23,10 +24,12 @@ impl Querier {
         tenants: &[ScopedTenant],
         query: ProfileQuery,
         aggregation: Aggregation,
-        finish: fn(Aggregator, &TableSession) -> T,
+        finish: fn(Aggregator, &TableSession) -> Result<T, QueryError>,
     ) -> Result<T, ProfileError> {
         let run = move |session: TableSession| async move {
-            aggregate_profiles(&session, &query, &aggregation).await.map(|result| finish(result, &session))
+            aggregate_profiles(&session, &query, &aggregation)
+                .await
+                .and_then(|result| finish(result, &session))
         };
         let done = table_query(self, tenants, (profiles::table(), Language::Profiles), run).await;
         done.map_err(|error| ProfileError { class: error.class(), message: error.to_string() })
@@ -42,7 +45,9 @@ impl ProfileReader for Querier {
         with_sources: bool,
     ) -> Result<Merged, ProfileError> {
         self.profile_query(tenants, query, Aggregation::Merge { with_sources }, |result, session| {
-            result.into_pruned(session.memory.limit() / NODE_BYTES)
+            let mut merged = result.into_merged()?;
+            merged.tree.nodes_max = session.memory.limit() / NODE_BYTES;
+            Ok(merged)
         })
         .await
     }
@@ -53,8 +58,13 @@ impl ProfileReader for Querier {
         query: ProfileQuery,
         grouping: Grouping,
     ) -> Result<Vec<Series>, ProfileError> {
-        self.profile_query(tenants, query, Aggregation::Series(grouping), |result, _| result.into_series())
-            .await
+        self.profile_query(
+            tenants,
+            query,
+            Aggregation::Series(grouping),
+            |result, _| Ok(result.into_series()),
+        )
+        .await
     }
 
     async fn replicas(
@@ -63,7 +73,9 @@ impl ProfileReader for Querier {
         query: ProfileQuery,
     ) -> Result<Vec<Vec<Series>>, ProfileError> {
         let grouping = Grouping { by: None, steps: Steps::EachProfile };
-        self.profile_query(tenants, query, Aggregation::Series(grouping), |result, _| result.into_replicas())
-            .await
+        self.profile_query(tenants, query, Aggregation::Series(grouping), |result, _| {
+            Ok(result.into_replicas())
+        })
+        .await
     }
 }

@@ -120,11 +120,12 @@ impl TraceReader for Querier {
         field: Field,
         filter: Option<FieldExpr>,
         range: TimeRange,
+        limit: Option<usize>,
     ) -> Result<Vec<TagValue>, TraceError> {
         let (pipeline, values) =
             (Pipeline::of_filter(filter.unwrap_or(FieldExpr::TRUE)), Aggregation::Values(field));
-        self.trace_query(tenants, |session| async move {
-            Ok(session.aggregate(&pipeline, &values, range).await?.0.into_values())
+        self.trace_query(tenants, move |session| async move {
+            Ok(session.aggregate(&pipeline, &values, range, limit).await?.0.into_values())
         })
         .await
     }

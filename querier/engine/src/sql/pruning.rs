@@ -1,4 +1,4 @@
-//! Tells scans, while a plan runs, which rows the joins and sorts above them will discard (ADR 41).
+//! Tells scans, while a plan runs, which rows the joins, sorts and aggregations above them will discard (ADR 41).
 //!
 //! A scan may ignore any hint. Hints are connected within one task, just before it runs, so they are never serialized.
 
@@ -17,13 +17,16 @@ use datafusion::{
         scalar_subquery::ScalarSubqueryExpr,
         split_conjunction,
     },
-    physical_plan::{ExecutionPlan, ExecutionPlanProperties, filter::FilterExec, sorts::sort::SortExec},
+    physical_plan::{
+        ExecutionPlan, ExecutionPlanProperties, aggregates::AggregateExec, filter::FilterExec,
+        sorts::sort::SortExec,
+    },
 };
 use sextant_promql_eval::QueryMemory;
 
 use self::{
     leaders::{Leaders, Ranking},
-    route::{Sides, keeps_rows, send},
+    route::{Sides, is_deterministic, keeps_rows, send, send_distinct},
 };
 use crate::operator::{Hint, JoinKeys, SortBound, Target};
 
@@ -83,6 +86,16 @@ pub(crate) fn connect(plan: &Plan, memory: &QueryMemory) -> Option<Tap> {
             send(filter.input(), target, &Hint::Value(subquery));
         }
         return Ranking::tap(filter, memory);
+    }
+    if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
+        let mut calls = aggregate.aggr_expr().iter();
+        if calls
+            .all(|call| call.is_distinct() || ["min", "max", "approx_distinct"].contains(&call.fun().name()))
+            && is_deterministic(plan)
+        {
+            send_distinct(aggregate.input());
+        }
+        return None;
     }
     let sides = Sides::of(&**plan)?;
     // Below a repartition, the keys are complete before any partition of the join reads its second input.

@@ -1,8 +1,9 @@
-//! The scan of the `metrics` and `samples` tables. Reads series metric by metric and turns them into rows.
+//! The scan of the `metrics` and `samples` tables. Reads the series of a few metrics at a time, and turns them into rows.
 //!
-//! It holds the labels of one metric, the samples of one part and one batch of rows.
+//! It holds the labels of those metrics, the samples of one part and one batch of rows. It reads no samples for a list of series,
+//! and only indexes for the distinct values of a label.
 
-use std::{fmt, sync::Arc};
+use std::{collections::VecDeque, fmt, sync::Arc};
 
 use arrow_array::{ArrayRef, DictionaryArray, Int32Array, RecordBatch, StringArray, UInt64Array};
 use arrow_schema::SchemaRef;
@@ -19,6 +20,7 @@ use datafusion::{
 };
 use futures::{
     StreamExt, TryStreamExt,
+    future::OptionFuture,
     stream::{self, BoxStream},
 };
 use sextant_model::{Labels, METRIC_NAME, MatchOp, Matcher, SeriesBuf, SeriesSet, is_stale_nan};
@@ -32,11 +34,17 @@ use super::{
     tables::{Column, TableColumns, TableKind},
 };
 use crate::{
-    dataset::{Dataset, PART_SAMPLES, SelectParts, Selection, set_bytes},
+    dataset::{Dataset, PART_SAMPLES, SelectParts, Selection, TENANT_LABEL, set_bytes},
     distribute::{Runner, Views},
     error::QueryError,
     operator::{Hints, estimate, matcher},
 };
+
+/// The most metrics that are read together, and the factor by which their number grows while they are small.
+const METRICS_MAX: usize = 1024;
+const METRICS_GROWTH: usize = 8;
+/// This many listed series count like a part of samples.
+const PART_SERIES: usize = 16 << 10;
 
 /// The data that a scan reads.
 #[derive(Clone)]
@@ -221,6 +229,7 @@ impl ExecutionPlan for SeriesTableExec {
             let metadata = metadata(&dataset, &columns).await?;
             let part_samples = limit.clamp(PART_SAMPLES / 16, PART_SAMPLES);
             let scan = Scan {
+                is_listing: !is_slice && kind.is_listing(&columns),
                 dataset,
                 filter,
                 columns,
@@ -233,7 +242,12 @@ impl ExecutionPlan for SeriesTableExec {
                 series_read,
                 has_limit: limit < usize::MAX,
             };
-            if is_slice { Arc::new(scan).metric(None).await } else { Arc::new(scan).metrics().await }
+            let scan = Arc::new(scan);
+            match scan.only_label().filter(|_| scan.is_listing && hints.is_distinct()) {
+                Some(label) => scan.values(label).await,
+                None if is_slice => Ok(scan.series(None).await?.0),
+                None => scan.metrics().await,
+            }
         };
         let batches = stream::once(opened).try_flatten().boxed();
         let limited = stream::try_unfold((batches, limit), |(mut batches, left)| async move {
@@ -284,21 +298,21 @@ struct Scan {
     part_samples: usize,
     series_read: Count,
     has_limit: bool,
+    /// Whether it needs only the labels of each series.
+    is_listing: bool,
 }
 
 type FamilyMetadata = std::collections::HashMap<String, MetadataEntry>;
 
 impl ScanFilter {
-    /// The selection to read, for one metric or for all.
+    /// The selection to read, for some metrics or for all.
     pub(crate) fn selection(
         &self,
-        name: Option<&str>,
+        names: Option<Matcher>,
         limits: SelectLimits,
     ) -> Result<Selection, QueryError> {
         let mut matchers = self.matchers.clone();
-        if let Some(name) = name {
-            matchers.push(Matcher::equal(METRIC_NAME, name));
-        }
+        matchers.extend(names);
         if matchers.iter().all(Matcher::matches_empty) {
             let any = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "")
                 .map_err(|e| QueryError::BadRequest(e.to_string()))?;
@@ -321,7 +335,39 @@ async fn metadata(dataset: &Dataset, columns: &[Column]) -> Result<FamilyMetadat
 }
 
 impl Scan {
-    /// Reads one metric at a time, so that a `LIMIT` ends the scan early.
+    fn only_label(&self) -> Option<&str> {
+        match &self.columns[..] {
+            [Column::Name] => Some(METRIC_NAME),
+            // A tenant is listed even if it has no matching series.
+            [Column::Label(label)] if label != TENANT_LABEL => Some(label),
+            _ => None,
+        }
+    }
+
+    /// A row for each value of a label, and a NULL if some series lacks it.
+    async fn values(&self, label: &str) -> Result<Batches, QueryError> {
+        let (with, without) = (
+            self.filter.selection(None, self.limits)?,
+            self.filter.selection(Some(Matcher::equal(label, "")), self.limits)?,
+        );
+        let (values, lacking) = futures::try_join!(
+            self.dataset.first_label_values(std::slice::from_ref(&with), Some(label), usize::MAX),
+            self.dataset.first_label_values(std::slice::from_ref(&without), Some(METRIC_NAME), 1)
+        )?;
+        let ((values, charge), has_null) = (values.into_parts(), !lacking.into_parts().0.is_empty());
+        let mut keys = (0..values.len() as i32).map(Some).chain(has_null.then_some(None));
+        let (values, schema, rows) = (StringArray::from(values), self.schema.clone(), self.batch_rows);
+        let batches = std::iter::from_fn(move || {
+            let (own, _held) = (Vec::from_iter(keys.by_ref().take(rows)), &charge);
+            let first = own.first()?.unwrap_or(0);
+            let texts = Arc::new(values.slice(first as usize, own.iter().flatten().count()));
+            let keys = Int32Array::from_iter(own.iter().map(|key| key.map(|key| key - first)));
+            Some(batch(&schema, vec![Arc::new(DictionaryArray::new(keys, texts))], own.len()))
+        });
+        Ok(stream::iter(batches).boxed())
+    }
+
+    /// Begins with one metric, so that a `LIMIT` ends the scan early.
     async fn metrics(self: Arc<Self>) -> Result<Batches, QueryError> {
         let ScanFilter { matchers, start, end } = self.filter.clone();
         let names = match matchers.iter().find(|m| m.name == METRIC_NAME && m.op == MatchOp::Equal) {
@@ -333,26 +379,87 @@ impl Scan {
         };
         /// Transferring this much takes about as long as the round trips for one metric.
         const METRIC_BYTES: u64 = 8 << 20;
-        let further = if self.has_limit { 0 } else { names.len().saturating_sub(1) as u64 };
+        let further =
+            if self.has_limit || self.is_listing { 0 } else { names.len().saturating_sub(1) as u64 };
         let step = self.dataset.whole_blocks(start, end, further * METRIC_BYTES);
-        let batches = stream::iter(names).then(move |name| self.clone().metric(Some(name))).try_flatten();
-        Ok(step.stream(batches.boxed()).boxed())
+        let batches =
+            stream::try_unfold((self, VecDeque::from(names), 1), |(scan, mut names, count)| async move {
+                if names.is_empty() {
+                    return Ok::<_, QueryError>(None);
+                }
+                let (batches, count) = scan.first_metrics(&mut names, count).await?;
+                Ok(Some((batches, (scan, names, count))))
+            });
+        Ok(step.stream(batches.try_flatten().boxed()).boxed())
     }
 
-    /// The rows of one metric, or of all, part by part.
-    async fn metric(self: Arc<Self>, name: Option<String>) -> Result<Batches, QueryError> {
-        let selection = self.filter.selection(name.as_deref(), self.limits)?;
+    /// Takes up to `count` names. Returns the rows of those metrics, and how many to take next.
+    async fn first_metrics(
+        self: &Arc<Self>,
+        names: &mut VecDeque<String>,
+        count: usize,
+    ) -> Result<(Batches, usize), QueryError> {
+        let mut count = count.min(names.len());
+        loop {
+            let named = match count {
+                1 => Some(Matcher::equal(METRIC_NAME, &names[0])),
+                _ => matcher(METRIC_NAME, &names.range(..count).cloned().collect()),
+            };
+            let found = OptionFuture::from(named.map(|named| self.series(Some(named)))).await.transpose();
+            match found.map_err(QueryError::with_limit_keys) {
+                Ok(Some((batches, parts))) => {
+                    names.drain(..count);
+                    return Ok((
+                        batches,
+                        if parts > 1 {
+                            count.div_ceil(parts)
+                        } else {
+                            METRICS_MAX.min(count * METRICS_GROWTH)
+                        },
+                    ));
+                }
+                // The limits are for one metric.
+                Ok(None) | Err(QueryError::Limit(_)) if count > 1 => count = count.div_ceil(METRICS_GROWTH),
+                Ok(None) => return Err(QueryError::Internal("a metric has no matcher".to_owned())),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The rows of some metrics or of all, and the number of their parts.
+    async fn series(self: &Arc<Self>, names: Option<Matcher>) -> Result<(Batches, usize), QueryError> {
+        let are_several = names.as_ref().is_some_and(|names| names.op != MatchOp::Equal);
+        let selection = self.filter.selection(names, self.limits)?;
+        if self.is_listing {
+            let (labels, charge) = self.dataset.first_series(&[selection], usize::MAX).await?.into_parts();
+            let (parts, offsets) = (labels.len().div_ceil(PART_SERIES), vec![0; labels.len() + 1]);
+            let rows = self.clone().rows(SeriesSet { labels, offsets, ..SeriesSet::default() })?;
+            return Ok((rows.inspect(move |_| _ = &charge).boxed(), parts));
+        }
         let tenants = self.dataset.parts_by_tenant(&selection, self.part_samples, 1).await?;
-        let has_limit = self.has_limit;
+        if are_several && tenants.iter().any(|parts| parts.is_near_limits) {
+            return Err(QueryError::Limit("these metrics must be read in smaller groups".to_owned()));
+        }
+        let (scan, has_limit, count) =
+            (self.clone(), self.has_limit, tenants.iter().map(SelectParts::len).sum());
         let parts = tenants
             .into_iter()
             .map(move |parts| Arc::new(if has_limit { parts.until_limit() } else { parts }))
             .flat_map(|parts| (0..parts.len()).map(move |i| (parts.clone(), i)));
-        Ok(stream::iter(parts).then(move |(parts, i)| self.clone().part(parts, i)).try_flatten().boxed())
+        Ok((
+            stream::iter(parts).then(move |(parts, i)| scan.clone().part(parts, i)).try_flatten().boxed(),
+            count,
+        ))
     }
 
     async fn part(self: Arc<Self>, parts: Arc<SelectParts>, i: usize) -> Result<Batches, QueryError> {
-        let set = Arc::new(without_markers(parts.read(i).await?));
+        let set = parts.read(i).await?;
+        let set = if self.kind == TableKind::Samples { without_markers(set) } else { set };
+        self.rows(set)
+    }
+
+    fn rows(self: Arc<Self>, set: SeriesSet) -> Result<Batches, QueryError> {
+        let set = Arc::new(set);
         self.series_read.add(set.len());
         let samples = set_bytes(&set);
         let charge = self.dataset.memory().reserve(samples)?;
@@ -370,7 +477,9 @@ impl Scan {
                 let widest = set.labels.iter().map(|labels| labels.as_bytes().len()).max().unwrap_or(0);
                 let rows =
                     (batch_bytes / (2 * widest + 8 * self.columns.len() + 1)).clamp(1, self.batch_rows);
-                let metrics = set.labels.chunk_by(|a, b| a.metric_name() == b.metric_name());
+                let metrics = set
+                    .labels
+                    .chunk_by(|a, b| self.metadata.is_empty() || a.metric_name() == b.metric_name());
                 let lengths: Vec<usize> =
                     metrics.flat_map(|metric| metric.chunks(rows)).map(<[Labels]>::len).collect();
                 let mut end = 0;
@@ -388,18 +497,20 @@ impl Scan {
         Ok(batches.map(charged).boxed())
     }
 
-    /// A row for each series of `set`, which are all of one metric.
+    /// A row for each series of `set`, which all have the same metadata.
     fn series_rows(&self, set: &SeriesSet) -> Result<RecordBatch, QueryError> {
         let family =
             set.labels.first().and_then(|labels| family_metadata(labels.metric_name(), &self.metadata));
+        // A series that has only staleness markers gets their times.
         let times = |i: usize| {
-            let floats = set.floats(i).0;
-            let hists = set.histograms(i);
-            let first =
-                floats.first().copied().into_iter().chain(hists.first().map(|h| h.t)).min().unwrap_or(0);
-            let last = floats.last().copied().into_iter().chain(hists.last().map(|h| h.t)).max().unwrap_or(0);
-            (first, last, (floats.len() + hists.len()) as u64)
+            let ((times, values), histograms) = (set.floats(i), set.histograms(i));
+            let floats = times.iter().zip(values).map(|(t, v)| (is_stale_nan(*v), *t));
+            let all = floats.chain(histograms.iter().map(|sample| (sample.h.is_stale(), sample.t)));
+            let (first, last) = (all.clone().min(), all.clone().map(|(is_marker, t)| (!is_marker, t)).max());
+            let count = all.filter(|(is_marker, _)| !is_marker).count();
+            (first.unwrap_or_default().1, last.unwrap_or_default().1, count as u64)
         };
+        let times = Vec::from_iter((0..set.len()).map(times));
         let series: Vec<usize> = (0..set.len()).collect();
         let constant = |text: Option<&str>| -> ArrayRef {
             let keys = Int32Array::from(vec![text.map(|_| 0); set.len()]);
@@ -413,10 +524,10 @@ impl Scan {
                     Column::Type => constant(family.map(|m| m.metadata.metric_type.as_str())),
                     Column::Unit => constant(family.map(|m| m.metadata.unit.as_str())),
                     Column::Help => constant(family.map(|m| m.metadata.help.as_str())),
-                    Column::FirstTime => time_array(series.iter().map(|&i| times(i).0)),
-                    Column::LastTime => time_array(series.iter().map(|&i| times(i).1)),
+                    Column::FirstTime => time_array(times.iter().map(|own| own.0)),
+                    Column::LastTime => time_array(times.iter().map(|own| own.1)),
                     Column::SampleCount => {
-                        Arc::new(UInt64Array::from_iter_values(series.iter().map(|&i| times(i).2)))
+                        Arc::new(UInt64Array::from_iter_values(times.iter().map(|own| own.2)))
                     }
                     other => series_column(set, other, &series, &vec![1; set.len()])?,
                 })

@@ -114,6 +114,15 @@ pub fn histogram_fields() -> Fields {
     ])
 }
 
+impl TableKind {
+    /// Whether indexes have all that a scan of these columns needs. They cannot tell whether a series has any row of `samples`.
+    pub(super) fn is_listing<'a>(self, columns: impl IntoIterator<Item = &'a Column>) -> bool {
+        use Column::*;
+        let is_of_labels = |column| matches!(column, &(Name | Labels | Label(_) | Type | Unit | Help));
+        self == Self::Metrics && columns.into_iter().all(is_of_labels)
+    }
+}
+
 impl Column {
     fn data_type(&self) -> DataType {
         match self {
@@ -287,7 +296,8 @@ impl SeriesTable {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let mut filter = ScanFilter::default();
         compiling(session, || filters.iter().all(|f| filter.push(&self.columns, f)).then_some(()))?;
-        let projection = projection.cloned().unwrap_or_else(|| (0..self.columns.columns.len()).collect());
+        let projection: Vec<usize> =
+            projection.cloned().unwrap_or_else(|| (0..self.columns.columns.len()).collect());
         let partitions = session.config().target_partitions().min(PARTITIONS_MAX);
         let selection = filter.selection(None, self.limits)?;
         if self.columns.kind == TableKind::Samples
@@ -295,8 +305,11 @@ impl SeriesTable {
         {
             self.dataset.note_read(&selection);
         }
-        // A scan with a limit finishes before other queriers would start.
-        let slices = match Sharing::of(session.config()).filter(|_| limit.is_none() && partitions > 1) {
+        // A scan with a limit, or of labels alone, finishes before other queriers would start.
+        let is_listing = self.columns.kind.is_listing(projection.iter().map(|&i| &self.columns.columns[i]));
+        let slices = match Sharing::of(session.config())
+            .filter(|_| limit.is_none() && !is_listing && partitions > 1)
+        {
             Some(Sharing { peers, .. }) => {
                 let count = peers.slices() * partitions;
                 peers.series_slices(&self.dataset, &selection, count).await?

@@ -38,7 +38,8 @@ pub(super) fn read(
     let tenants = 0..data.views.len();
     let of_tenant = move |view: usize| {
         let units = units.iter().copied().filter(|unit| unit.view == view).collect();
-        let batches = wider.clone().read_stored(data.clone(), units, batch_rows, memory.clone(), None);
+        let batches =
+            wider.clone().read_stored(data.clone(), units, batch_rows, memory.clone(), &Default::default());
         let (data, memory, schema) = (data.clone(), memory.clone(), schema.clone());
         batches.and_then(move |batch| {
             let (data, memory, schema) = (data.clone(), memory.clone(), schema.clone());

@@ -6,7 +6,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, future, stream};
 use sextant_storage::{BlockMeta, ReadOrder, ReadRanges, names};
 use sextant_storage_table::{PageRead, PageScan, RowGroupRead, SpanPage, TableBlock};
-use sextant_tables::{Column, Selection};
+use sextant_tables::{Column, Selection, summary::SummaryScan};
 
 use super::{Running, Source, Unit, need::marked, parquet::BlockScan};
 use crate::{error::QueryError, memory::reads, operator::Batches};
@@ -42,9 +42,12 @@ impl Piece {
 }
 
 /// A read within one row group.
+#[derive(Clone)]
 enum Step {
     Pages(PageRead, Arc<PageScan>),
     Rows(Arc<TableBlock>, RowGroupRead, Selection),
+    /// The summary of a row group, or else the step that reads its rows.
+    Summary(Arc<TableBlock>, usize, Arc<SummaryScan>, Box<Step>),
 }
 
 impl Step {
@@ -52,6 +55,7 @@ impl Step {
         match self {
             Self::Pages(pages, _) => pages.ranges(columns, out),
             Self::Rows(block, group, _) => block.ranges(group, columns, out),
+            Self::Summary(block, group, ..) => block.summary_ranges(*group, out),
         }
     }
 }
@@ -146,6 +150,16 @@ impl Running {
         let columns: Arc<[Column]> = own.chain(self.columns()).collect();
         let (pages, mut steps) =
             (Vec::from_iter(pieces.into_iter().filter_map(|piece| Some(piece.page?.1))), Vec::new());
+        let summaries =
+            block.summary_scan(self.detail, &self.scan.columns, &self.filters, &selection).map(Arc::new);
+        let opened = block.clone();
+        let mut add = |group: usize, rows: Step| {
+            let step = match summaries.clone().filter(|_| opened.has_summary(group)) {
+                Some(scan) => Step::Summary(opened.clone(), group, scan, Box::new(rows)),
+                None => rows,
+            };
+            steps.push((step, columns.clone()));
+        };
         if pages.is_empty() {
             for mut group in block
                 .row_groups(selection.keys.as_ref())
@@ -158,7 +172,7 @@ impl Running {
                     .chain(self.need.rows(&block, group.index))
                     .reduce(|a, b| a.intersection(&b));
                 if group.rows.as_ref().is_none_or(|rows| rows.selects_any()) {
-                    steps.push((Step::Rows(block.clone(), group, selection.clone()), columns.clone()));
+                    add(group.index, Step::Rows(block.clone(), group, selection.clone()));
                 }
             }
             return Ok(steps);
@@ -173,7 +187,7 @@ impl Running {
         let block = Arc::new(Arc::unwrap_or_clone(block).charged_to(&reads(&self.memory)));
         for read in block.page_reads(&pages)? {
             if self.need.rows(&block, read.group()).is_none_or(|rows| rows.selects_any()) {
-                steps.push((Step::Pages(read, scan.clone()), columns.clone()));
+                add(read.group(), Step::Pages(read, scan.clone()));
             }
         }
         Ok(steps)
@@ -241,19 +255,34 @@ impl Running {
         let plan = reads(&self.memory)
             .plan(steps.len(), order, move |step, out| planned[step].0.ranges(&planned[step].1, out));
         let indexes = stream::iter(0..steps.len());
-        let start = move |index: usize| {
-            self.clone().start(&steps[index].0).map(|batches| plan.step(index).stream(batches))
-        };
-        Ok(indexes.map(start).try_flatten().boxed())
+        let start = move |index: usize| plan.step(index).stream(self.clone().start(steps[index].0.clone()));
+        Ok(indexes.flat_map(start).boxed())
     }
 
-    fn start(self: Arc<Self>, step: &Step) -> Result<Batches, QueryError> {
+    fn start(self: Arc<Self>, step: Step) -> Batches {
         let batches = match step {
+            Step::Summary(block, group, scan, rows) => {
+                let read = async move {
+                    let Some((batch, bytes)) = block.read_summary(group, &scan).await? else {
+                        return Ok(self.start(*rows));
+                    };
+                    let memory = self.memory.reserve(bytes)?;
+                    Ok(stream::iter([Ok(batch)]).inspect(move |_| _ = &memory).boxed())
+                };
+                read.try_flatten_stream().boxed()
+            }
             Step::Rows(block, group, selection) => {
-                BlockScan::start(self, TableBlock::clone(block), selection, group)?
+                let read = async move {
+                    let block = TableBlock::clone(&block)
+                        .for_group(group.index, &self.columns(), self.detail)
+                        .await?;
+                    let block = if block.has_trees() { block.held_by(&reads(&self.memory))? } else { block };
+                    BlockScan::start(self, block, &selection, &group)
+                };
+                read.try_flatten_stream().boxed()
             }
             Step::Pages(pages, scan) => {
-                let (batches, memory) = (pages.clone().read(scan.clone()), self.memory.charge());
+                let (batches, memory) = (pages.read(scan), self.memory.charge());
                 batches
                     .map(move |read| {
                         let (batch, bytes) = read?;
@@ -264,7 +293,7 @@ impl Running {
             }
         };
         // A cached step without matches would never give a query the chance to be cancelled.
-        Ok(tokio::task::consume_budget().map(|()| batches).flatten_stream().boxed())
+        tokio::task::consume_budget().map(|()| batches).flatten_stream().boxed()
     }
 }
 

@@ -79,11 +79,11 @@ impl Scan {
         units: Vec<Unit>,
         batch_rows: usize,
         memory: QueryMemory,
-        bound: Option<Bound>,
+        hints: &Hints,
     ) -> Batches {
         match self.columns.iter().position(|column| audit::is_looked_up(self.table, column)) {
             Some(index) => audit::read(&self, index, data, units, batch_rows, memory),
-            None => self.read_stored(data, units, batch_rows, memory, bound),
+            None => self.read_stored(data, units, batch_rows, memory, hints),
         }
     }
 
@@ -93,8 +93,9 @@ impl Scan {
         units: Vec<Unit>,
         batch_rows: usize,
         memory: QueryMemory,
-        bound: Option<Bound>,
+        hints: &Hints,
     ) -> Batches {
+        let (bound, detail) = (self.bound(hints), self.detail(hints));
         let filters = self.predicates.iter().map(|predicate| predicate.filter(self.table, self.is_sql));
         let filters = filters.chain(bound.as_ref().map(Bound::filter)).collect();
         let batch_rows = self
@@ -106,7 +107,7 @@ impl Scan {
         let need = Need::All(needs.collect());
         let start = async move {
             let units = data.with_keys(units, &self.selection, &memory).await?;
-            let running = Running::new(self, data, (filters, need), batch_rows, memory);
+            let running = Running::new(self, data, (filters, need), batch_rows, memory).with_detail(detail);
             Ok(match bound {
                 Some(bound) => bound.read(running, units),
                 None => running.read_units(&units),
@@ -225,7 +226,7 @@ impl ExecutionPlan for TableScanExec {
                 units,
                 config.batch_size(),
                 crate::memory::of_session(config),
-                scan.bound(&hints),
+                &hints,
             ))
         };
         let counters = BaselineMetrics::new(&self.metrics, partition);

@@ -1,15 +1,16 @@
-//! Applies the hints of joins and sorts to a scan.
+//! Applies the hints of joins, sorts and aggregations to a scan.
 
 use std::sync::Arc;
 
 use arrow_buffer::BooleanBuffer;
 use arrow_schema::DataType;
 use datafusion::{
-    common::Result,
-    physical_expr::expressions::{self, cast, in_list, lit},
+    common::{Result, ScalarValue},
+    logical_expr::Operator,
+    physical_expr::expressions::{self, BinaryExpr, Literal, cast, in_list, lit},
 };
 use futures::{StreamExt, TryFutureExt, stream};
-use sextant_tables::{Column, Filter, spans, sql_type, text_type};
+use sextant_tables::{Column, Detail, Filter, spans, sql_type, text_type};
 
 use super::{Piece, Predicate, Running, Scan, Source, Unit, audit::is_looked_up, pushdown, schema_of};
 use crate::operator::{Batches, Hints, SortBound};
@@ -54,6 +55,24 @@ impl Scan {
             }
         }
         Ok(scan)
+    }
+
+    pub(super) fn detail(&self, hints: &Hints) -> Detail {
+        use Operator::*;
+        // These are the comparisons that narrow the selection.
+        let is_bound = |predicate: &Predicate| {
+            predicate.expr.downcast_ref::<BinaryExpr>().is_some_and(|test| {
+                let value = test.right().downcast_ref::<Literal>().map(Literal::value);
+                test.left().is::<expressions::Column>()
+                    && matches!(
+                        (test.op(), value),
+                        (Gt | GtEq | Lt | LtEq | Eq, Some(ScalarValue::TimestampNanosecond(Some(_), _)))
+                    )
+            })
+        };
+        let mut on_time =
+            self.predicates.iter().filter(|test| test.columns.contains(&Column::Stored(self.table.time)));
+        if hints.is_distinct() && on_time.all(is_bound) { Detail::Distinct } else { Detail::Rows }
     }
 
     pub(super) fn bound(&self, hints: &Hints) -> Option<Bound> {

@@ -39,7 +39,7 @@ use sextant_promql_eval::MemoryCharge;
 use sextant_storage::names;
 use sextant_storage_table::{BatchSize, RowGroupRead, TableBlock};
 use sextant_tables::{
-    ArrowError, Column, Filter, Layout, Selection, batch_bytes, filter_rows, new_batch, sql_type,
+    ArrowError, Column, Detail, Filter, Layout, Selection, batch_bytes, filter_rows, new_batch, sql_type,
 };
 
 use super::Running;
@@ -181,7 +181,11 @@ impl BlockScan {
             file = filter_record_batch(&file, &kept)?;
         }
         let rows = file.num_rows();
-        new_batch(&self.schema, self.read.assemble(&self.running.scan.columns, file.columns(), rows)?, rows)
+        let arrays = self.read.assemble(&self.running.scan.columns, file.columns(), rows)?;
+        if self.running.detail != Detail::Trees {
+            return new_batch(&self.schema, arrays, rows);
+        }
+        RecordBatch::try_from_iter(self.schema.fields().iter().map(|field| field.name()).zip(arrays))
     }
 }
 

@@ -10,7 +10,7 @@ use arrow_schema::{ArrowError, SchemaRef};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use sextant_promql_eval::QueryMemory;
 use sextant_storage_table::TraceHashes;
-use sextant_tables::{Column, Filter, new_batch, size, text_type};
+use sextant_tables::{Column, Detail, Filter, new_batch, size, summary::SummaryScan, text_type};
 
 use super::{Need, Piece, Scan, Source, TableData, Unit, predicate::convert};
 use crate::{error::QueryError, operator::Batches};
@@ -28,6 +28,7 @@ pub(crate) struct Running {
     /// One for each predicate, if the scan has any.
     pub(super) filters: Vec<Filter>,
     pub(super) need: Arc<Need>,
+    pub(super) detail: Detail,
     /// Those that the filters pass. Empty is all.
     pub(super) clusters: Vec<String>,
     /// The selection's keys.
@@ -69,12 +70,32 @@ impl Running {
             data,
             filters,
             need: Arc::new(need),
+            detail: Detail::Rows,
             clusters,
             traces,
             failure,
             batch_rows,
             memory,
         })
+    }
+
+    /// Lets blocks answer from less than their rows.
+    pub fn with_detail(self: Arc<Self>, detail: Detail) -> Arc<Self> {
+        Arc::new(Self { detail, ..Arc::unwrap_or_clone(self) })
+    }
+
+    /// Whether the blocks that have summaries answer from those.
+    pub fn is_summarized(&self) -> bool {
+        let Scan { table, columns, selection, .. } = (*self.scan).clone();
+        SummaryScan {
+            table,
+            detail: self.detail,
+            columns,
+            filters: self.filters.clone(),
+            selection,
+            absent: Vec::new(),
+        }
+        .is_covered()
     }
 
     pub fn read_units(self: Arc<Self>, units: &[Unit]) -> Batches {

@@ -13,15 +13,20 @@ use datafusion::{
     prelude::SessionConfig,
 };
 use datafusion_distributed::DistributedExec;
-use futures::{StreamExt, TryStreamExt};
+use futures::{
+    StreamExt, TryStreamExt,
+    future::{BoxFuture, join_all},
+};
 use sextant_compile_once::compile_once;
 use sextant_limits::TenantLimits;
 use sextant_model::ScopedTenant;
 use sextant_promql_eval::{CancelFlag, QueryMemory};
 use sextant_server::params::now_ns;
-use sextant_tables::{Column, Selection, Table};
+use sextant_tables::{Column, Filter, Selection, Table};
 
-use super::{Footprint, Provider, TableData, Unit, distribute_table_scans, table_data};
+use super::{
+    Data, Footprint, Need, Provider, Running, Scan, TableData, Unit, distribute_table_scans, table_data,
+};
 use crate::{
     distribute::with_workers_for_scans,
     engine::{Engine, Share},
@@ -146,6 +151,48 @@ impl TableSession {
         is_shared.then(|| self.engine.metrics().share());
         let batches = execute_stream(plan, state.task_ctx())?;
         Ok(batches.map_err(move |e| if is_shared { QueryError::of_network(e) } else { e.into() }).boxed())
+    }
+
+    /// A scan without a plan, which would cost more than a small query.
+    pub fn running(
+        &self,
+        selection: Selection,
+        columns: Vec<Column>,
+        filters: (Vec<Filter>, Need),
+        limit: Option<usize>,
+    ) -> Arc<Running> {
+        let scan = Scan {
+            data: Data::Here(self.data.clone()),
+            table: self.data.table,
+            units: Vec::new(),
+            columns,
+            is_sql: false,
+            selection,
+            predicates: Vec::new(),
+            limit,
+            partitions: self.threads(),
+        };
+        Running::new(Arc::new(scan), self.data.clone(), filters, self.batch_rows(), self.memory.clone())
+    }
+
+    pub fn threads(&self) -> usize {
+        self.engine.config().threads.max(1)
+    }
+
+    /// Runs parts of the query side by side, and returns their results in order.
+    pub async fn in_parallel<T: Send + 'static>(
+        &self,
+        mut parts: Vec<BoxFuture<'static, Result<T, QueryError>>>,
+    ) -> Result<Vec<T>, QueryError> {
+        if parts.len() == 1 {
+            return Ok(vec![parts.remove(0).await?]);
+        }
+        let mut running = Vec::new();
+        for part in parts {
+            running.push(self.engine.spawned(part));
+        }
+        // Waiting for all frees their memory before a caller tries again.
+        join_all(running).await.into_iter().collect()
     }
 
     pub fn batch_rows(&self) -> usize {

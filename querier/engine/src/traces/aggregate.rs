@@ -1,13 +1,13 @@
 //! Metrics queries and tag lookups: aggregations of the spans that a pipeline selects.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use arrow_array::{ArrayRef, cast::AsArray, types::UInt32Type};
 use datafusion::{arrow::compute::bit_or, functions_aggregate::expr_fn::max};
 use futures::{FutureExt, TryStreamExt};
 use sextant_promql_eval::MemoryCharge;
 use sextant_tables::{
-    Column, IDENTITY_COLUMNS, Selection,
+    Column, Detail, IDENTITY_COLUMNS, Selection,
     spans::{PART_FLAGS, TraceId, column},
 };
 use sextant_traceql::{ComparisonOp, Expr, Field, FieldExpr, Intrinsic, Literal, Pipeline, Scope, Status};
@@ -23,7 +23,7 @@ use super::{
     session::Session,
     walk::Walk,
 };
-use crate::{error::QueryError, memory::reads, table::Unit};
+use crate::{error::QueryError, table::Unit};
 
 /// An aggregator with the charge for its memory.
 pub(crate) type Charged = (Aggregator, MemoryCharge);
@@ -51,8 +51,21 @@ fn merge(result: &mut Charged, parts: Vec<Charged>) -> Result<(), QueryError> {
     Ok(())
 }
 
+fn detail(aggregation: &Aggregation) -> Detail {
+    match aggregation {
+        Aggregation::Names(_) => Detail::Keys,
+        Aggregation::Values(_) => Detail::Distinct,
+        _ => Detail::Rows,
+    }
+}
+
 fn counts_spans(aggregation: &Aggregation) -> bool {
-    !matches!(aggregation, Aggregation::Names(_) | Aggregation::Values(_))
+    detail(aggregation) == Detail::Rows
+}
+
+/// Whether a list has at least `limit` values. One of its series may stand for the spans without any.
+fn is_full(list: &Charged, limit: Option<usize>) -> bool {
+    limit.is_some_and(|limit| list.0.series() > limit)
 }
 
 fn shows_parts(flags: &ArrayRef) -> bool {
@@ -73,12 +86,13 @@ fn hides_late_errors(filter: &FieldExpr) -> bool {
 }
 
 impl Session {
-    /// Aggregates the spans of a pipeline's result that start in `range`, or that end in it.
+    /// Aggregates the spans of a pipeline's result that start in `range`, or that end in it. A list of values may end at `limit`.
     pub(crate) async fn aggregate(
         self: &Arc<Self>,
         pipeline: &Pipeline,
         aggregation: &Aggregation,
         range: TimeRange,
+        limit: Option<usize>,
     ) -> Result<Charged, QueryError> {
         self.check_range(&range)?;
         if let Some(filter) = span_filter(pipeline).filter(|_| !aggregation.needs_traces()) {
@@ -94,7 +108,7 @@ impl Session {
                 let units = self.units(&selection).await?;
                 has_parts = has_parts
                     || counts_spans && hides_late_errors(&filter) && self.has_parts(&selection).await?
-                    || self.add_scan(&mut result, aggregation, (selection, units), &filter).await?;
+                    || self.add_scan(&mut result, aggregation, (selection, units), &filter, limit).await?;
             }
             // Only in a whole trace do a span and its parts count as one.
             if !has_parts || !counts_spans {
@@ -102,6 +116,7 @@ impl Session {
                     self.add_traces(
                         &mut result,
                         &OfTraces { pipeline, aggregation, range, only_roots: true },
+                        None,
                     )
                     .await?;
                 }
@@ -109,7 +124,8 @@ impl Session {
             }
         }
         let mut result = self.aggregator(aggregation);
-        self.add_traces(&mut result, &OfTraces { pipeline, aggregation, range, only_roots: false }).await?;
+        self.add_traces(&mut result, &OfTraces { pipeline, aggregation, range, only_roots: false }, limit)
+            .await?;
         Ok(result)
     }
 
@@ -121,9 +137,14 @@ impl Session {
         self: &Arc<Self>,
         result: &mut Charged,
         work: &OfTraces<'_>,
+        limit: Option<usize>,
     ) -> Result<(), QueryError> {
         let mut walk = Walk::new(self, work.pipeline, work.range.clone()).boxed().await?;
-        while let Some(ids) = walk.next(usize::MAX, i64::MIN).await? {
+        let mut wanted = limit.unwrap_or(usize::MAX);
+        while !is_full(result, limit)
+            && let Some(ids) = walk.next(wanted, i64::MIN).await?
+        {
+            wanted = wanted.saturating_mul(walk.growth());
             if work.aggregation.is_by_end() || !self.aggregate_on_others(result, work, &ids).boxed().await? {
                 merge(result, self.aggregate_traces(work, &ids).await?)?;
             }
@@ -168,21 +189,31 @@ impl Session {
         &self,
         result: &mut Charged,
         aggregation: &Aggregation,
-        (selection, units): (Selection, Vec<Unit>),
+        (selection, mut units): (Selection, Vec<Unit>),
         filter: &FieldExpr,
+        limit: Option<usize>,
     ) -> Result<bool, QueryError> {
-        if !aggregation.is_by_end() && self.is_heavy(units.iter().map(|&unit| self.data.rows(unit)).sum()) {
-            return self.add_plan(result, aggregation, (selection, units), filter).boxed().await;
-        }
         let (mut inputs, mut parts) = (Inputs::default(), Vec::new());
         Aggregator::new(aggregation, &mut inputs);
         let flags = counts_spans(aggregation).then(|| inputs.slot(Column::Stored(column::FLAGS)));
-        let scan = self.scan(selection, inputs.columns().to_vec(), filter);
+        let scan = self
+            .scan_up_to(selection.clone(), inputs.columns().to_vec(), filter, limit)
+            .with_detail(detail(aggregation));
+        if limit.is_some() {
+            units.sort_by_cached_key(|&unit| Reverse(self.data.block(unit).map(|block| block.max_t)));
+        } else if !aggregation.is_by_end()
+            && !scan.is_summarized()
+            && self.is_heavy(units.iter().map(|&unit| self.data.rows(unit)).sum())
+        {
+            return self.add_plan(result, aggregation, (selection, units), filter).boxed().await;
+        }
         for units in self.data.deal(&units, self.threads()) {
             let (mut batches, mut own, mut has_parts) =
                 (scan.clone().read_units(&units), self.aggregator(aggregation), false);
             let part = async move {
-                while let Some(batch) = batches.try_next().await? {
+                while !is_full(&own, limit)
+                    && let Some(batch) = batches.try_next().await?
+                {
                     own.0.add_batch(&Spans::new(batch.columns(), batch.num_rows()))?;
                     own.1.resize(own.0.memory())?;
                     has_parts |= flags.is_some_and(|flags| shows_parts(batch.column(flags)));
@@ -270,7 +301,7 @@ impl Session {
     ) -> Result<(Vec<Series>, MemoryCharge), QueryError> {
         /// A sample, and its text in a response.
         const SAMPLE_BYTES: usize = 96;
-        let (aggregator, memory) = self.aggregate(pipeline, aggregation, grid.range()).await?;
+        let (aggregator, memory) = self.aggregate(pipeline, aggregation, grid.range(), None).await?;
         let (limits, samples) = (self.engine.select_limits(&self.limits), aggregator.samples());
         if aggregator.series() > limits.series_max && matches!(aggregation, Aggregation::Metrics { .. }) {
             return Err(QueryError::limit("series", "max_query_series", limits.series_max));
@@ -284,17 +315,14 @@ impl Session {
 
     pub(crate) async fn tag_names(
         self: &Arc<Self>,
-        mut scopes: Vec<Scope>,
+        scopes: Vec<Scope>,
         filter: FieldExpr,
         range: TimeRange,
     ) -> Result<BTreeMap<Scope, Vec<String>>, QueryError> {
         let mut names: BTreeMap<_, _> = scopes.iter().map(|&scope| (scope, Vec::new())).collect();
-        if filter == FieldExpr::TRUE && scopes.extract_if(.., |scope| *scope == Scope::Span).count() > 0 {
-            names.extend(self.span_attribute_names(range.clone()).await?.into_names());
-        }
         let of = async |scopes, filter| {
             let (pipeline, names) = (Pipeline::of_filter(filter), Aggregation::Names(scopes));
-            Ok::<_, QueryError>(self.aggregate(&pipeline, &names, range.clone()).await?.0.into_names())
+            Ok::<_, QueryError>(self.aggregate(&pipeline, &names, range.clone(), None).await?.0.into_names())
         };
         let adds_identity = filter != FieldExpr::TRUE && scopes.contains(&Scope::Resource);
         if !scopes.is_empty() {
@@ -312,48 +340,5 @@ impl Session {
             found.dedup();
         }
         Ok(names)
-    }
-
-    /// A block's footer lists its attributes. The block is read only if some of its rows do not count and it has further names.
-    async fn span_attribute_names(&self, time: TimeRange) -> Result<Aggregator, QueryError> {
-        self.check_range(&time)?;
-        let (aggregation, selection) =
-            (Aggregation::Names(vec![Scope::Span]), Selection { time, ..Selection::default() });
-        let mut result = self.aggregator(&aggregation);
-        let open = |unit: Unit| {
-            let (view, selection) = self.data.view(unit.view, &selection);
-            async move {
-                let Some(block) = self.data.block(unit) else { return Ok((unit, None)) };
-                let block = view.open(block).await?;
-                Ok::<_, QueryError>((
-                    unit,
-                    Some((block.filters(&selection).is_empty(), block.layout().clone())),
-                ))
-            }
-        };
-        let bytes = |unit| self.data.block(unit).map_or(0, |block| block.opening_bytes());
-        let opens = Vec::from_iter(
-            self.data.units(&selection)?.into_iter().map(|unit| (bytes(unit), open(unit).boxed())),
-        );
-        let (mut opened, mut rest) = (reads(&self.memory).overlap(opens), Vec::new());
-        while let Some((unit, block)) = opened.try_next().await? {
-            let whole = block.as_ref().filter(|(is_whole, _)| *is_whole);
-            if whole
-                .and_then(|(_, layout)| layout.keys(column::ATTRIBUTES))
-                .map(|keys| keys.for_each(|key| result.0.add_name(Scope::Span, key)))
-                .is_none()
-            {
-                rest.push((unit, block.map(|(_, layout)| layout)));
-            }
-            result.1.resize(result.0.memory())?;
-        }
-        drop(opened);
-        rest.retain(|(_, layout)| {
-            let keys = layout.as_ref().and_then(|layout| layout.keys(column::ATTRIBUTES));
-            keys.is_none_or(|mut keys| keys.any(|key| !result.0.has_name(Scope::Span, key)))
-        });
-        let units = rest.into_iter().map(|(unit, _)| unit).collect();
-        self.add_scan(&mut result, &aggregation, (selection, units), &FieldExpr::TRUE).await?;
-        Ok(result.0)
     }
 }

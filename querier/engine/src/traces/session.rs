@@ -9,7 +9,6 @@ use std::{
 };
 
 use datafusion::logical_expr::Expr;
-use futures::future::{BoxFuture, join_all};
 use sextant_model::{Gaps, ScopedTenant};
 use sextant_promql_eval::QueryMemory;
 use sextant_tables::{
@@ -30,7 +29,7 @@ use crate::{
     engine::{Engine, Share},
     error::QueryError,
     operator::Batches,
-    table::{Data, Running, Scan, TableSession, Unit, need_of},
+    table::{Running, TableSession, Unit, need_of},
 };
 
 pub(crate) struct Session {
@@ -99,6 +98,17 @@ impl Session {
         columns: Vec<Column>,
         filter: &FieldExpr,
     ) -> Arc<Running> {
+        self.scan_up_to(selection, columns, filter, None)
+    }
+
+    /// Like [`Self::scan`], for a reader that probably stops after about `limit` rows.
+    pub(super) fn scan_up_to(
+        &self,
+        selection: Selection,
+        columns: Vec<Column>,
+        filter: &FieldExpr,
+        limit: Option<usize>,
+    ) -> Arc<Running> {
         let compile = |part: &FieldExpr| {
             let mut inputs = Inputs::default();
             let condition = Condition::compile(part, &mut inputs);
@@ -109,19 +119,12 @@ impl Session {
                 condition.mask(&Spans::new(arrays, arrays[0].len()))
             })
         };
-        let scan = Scan {
-            data: Data::Here(self.data.clone()),
-            table: self.data.table,
-            units: Vec::new(),
-            columns,
-            is_sql: false,
+        self.running(
             selection,
-            predicates: Vec::new(),
-            limit: None,
-            partitions: self.threads(),
-        };
-        let filters = (conjuncts(filter).iter().map(compile).collect(), need_of(filter));
-        Running::new(Arc::new(scan), self.data.clone(), filters, self.batch_rows(), self.memory.clone())
+            columns,
+            (conjuncts(filter).iter().map(compile).collect(), need_of(filter)),
+            limit,
+        )
     }
 
     /// A scan of the spans of some traces.
@@ -136,26 +139,6 @@ impl Session {
     /// The heads and blocks that may have selected spans.
     pub(super) async fn units(&self, selection: &Selection) -> Result<Vec<Unit>, QueryError> {
         self.data.with_keys(self.data.units(selection)?, selection, &self.memory).await
-    }
-
-    pub(super) fn threads(&self) -> usize {
-        self.engine.config().threads.max(1)
-    }
-
-    /// Runs parts of the query side by side, and returns their results in order.
-    pub(super) async fn in_parallel<T: Send + 'static>(
-        &self,
-        mut parts: Vec<BoxFuture<'static, Result<T, QueryError>>>,
-    ) -> Result<Vec<T>, QueryError> {
-        if parts.len() == 1 {
-            return Ok(vec![parts.remove(0).await?]);
-        }
-        let mut running = Vec::new();
-        for part in parts {
-            running.push(self.engine.spawned(part));
-        }
-        // Waiting for all frees their memory before a caller tries again.
-        join_all(running).await.into_iter().collect()
     }
 
     /// Plans and runs `SELECT groups, aggregates FROM spans WHERE filter GROUP BY groups`. `inputs` are the columns of the

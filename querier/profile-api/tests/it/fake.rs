@@ -79,10 +79,13 @@ impl ProfileReader for Fake {
         query: ProfileQuery,
         with_sources: bool,
     ) -> Result<Merged, ProfileError> {
-        let mut merged = Merged { period: 10, ..Merged::default() };
-        let source = if with_sources { "main.go:7" } else { "" };
-        for sample in self.select(tenants, &query) {
-            merged.tree.add(sample.stack.iter().map(|function| (function.as_str(), source)), sample.value);
+        let (samples, source) =
+            (Vec::from_iter(self.select(tenants, &query)), if with_sources { "main.go:7" } else { "" });
+        let stacks = samples.iter().map(|sample| {
+            (sample.stack.iter().map(|function| [function.as_str(), source]).collect(), sample.value)
+        });
+        let mut merged = Merged { period: 10, ..Merged::of_stacks(stacks).unwrap() };
+        for sample in samples {
             merged.time = Some(merged.time.map_or(sample.time_ns, |time| *time.start())..=sample.time_ns);
         }
         Ok(merged)

@@ -28,8 +28,12 @@ impl Lookup<'_> {
         call.parse(self.query, parse_partial_filter)
     }
 
+    fn limit(&self) -> Option<usize> {
+        Some(self.limit).filter(|limit| *limit > 0)
+    }
+
     fn limited<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
-        items.into_iter().take(if self.limit == 0 { usize::MAX } else { self.limit }).collect()
+        items.into_iter().take(self.limit().unwrap_or(usize::MAX)).collect()
     }
 
     /// The names of all scopes in one list, which has intrinsics only on request.
@@ -70,7 +74,8 @@ impl Lookup<'_> {
         }
         let attribute = || Field::Attribute(Attribute { scope: None, name: tag.to_owned() });
         let field = legacy_intrinsic(tag).map_or_else(attribute, Field::Intrinsic);
-        let texts = call.texts(field, self.filter(call), self.bounds.or_last(DAY)).await?;
+        let texts =
+            call.texts_up_to(field, self.filter(call), self.bounds.or_last(DAY), self.limit()).await?;
         Ok(pb::SearchTagValuesResponse { tag_values: self.limited(texts), metrics: METRICS })
     }
 
@@ -80,7 +85,7 @@ impl Lookup<'_> {
             Error::bad(format!("invalid tag \"{tag:.64}\": expected a field such as span.name or .name: {e}"))
         })?;
         let (filter, range) = (self.filter(call), self.bounds.or_last(DAY));
-        let values = call.reader.tag_values(&call.tenants, field, filter, range).await?;
+        let values = call.reader.tag_values(&call.tenants, field, filter, range, self.limit()).await?;
         let typed = (values.into_iter().map(typed_text))
             .map(|(kind, value)| pb::TagValue { r#type: kind.to_owned(), value });
         Ok(pb::SearchTagValuesV2Response { tag_values: self.limited(typed), metrics: METRICS })

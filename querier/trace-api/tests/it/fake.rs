@@ -139,6 +139,7 @@ impl TraceReader for Fake {
         field: Field,
         filter: Option<FieldExpr>,
         range: TimeRange,
+        _: Option<usize>,
     ) -> Result<Vec<TagValue>> {
         self.record(format!("{field}{}", shown(filter)), range);
         Ok(match field {

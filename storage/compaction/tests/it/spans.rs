@@ -72,8 +72,11 @@ impl Bucket {
 
     async fn flush(&self, rows: &RecordBatch, has_index: bool) {
         let batches = vec![rows.clone()];
-        let files =
-            if has_index { write_span_block(&batches) } else { write_table_block(spans::table(), batches) };
+        let files = if has_index {
+            write_span_block(&batches)
+        } else {
+            write_table_block(spans::table(), batches, sextant_proto::FormatVersion::CURRENT)
+        };
         self.commit(files.unwrap().unwrap()).await;
     }
 

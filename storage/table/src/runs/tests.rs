@@ -54,7 +54,7 @@ fn rows(is_large: fn(usize) -> bool) -> RecordBatch {
 async fn block_of(rows: RecordBatch) -> TableBlock {
     let (table, tenant) = (kubernetes::resources(), TenantId::new("a").unwrap());
     let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
-    let files = write_table_block(table, vec![rows]).unwrap().unwrap();
+    let files = write_table_block(table, vec![rows], sextant_proto::FormatVersion::CURRENT).unwrap().unwrap();
     upload_block(&store, &tenant, &files).await.unwrap();
     let objects = Objects::new(store, &tenant, table.name(), Arc::new(files.meta), BlockCache::new(1 << 20));
     TableBlock::open(objects, table, &[], Keep::Nowhere, Arc::default()).await.unwrap()

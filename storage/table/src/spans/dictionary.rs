@@ -19,7 +19,7 @@ use parquet::{
     },
     schema::types::ColumnDescPtr,
 };
-use sextant_storage::bits;
+use sextant_storage::{bits, frames};
 use sextant_tables::attributes::Value;
 use zstd::bulk::Compressor;
 
@@ -75,6 +75,36 @@ impl DictionaryColumn {
         &self.codes
     }
 
+    /// Sorts a large dictionary of strings by a key of each value's first row, so that the rows of one key need few of its frames.
+    pub fn ordered_by(self, keys: &[u32]) -> Self {
+        // Numbers have no lengths.
+        if self.plain.len() < frames::FRAMED_BYTES_MIN || self.lengths.iter().all(|length| *length == 0) {
+            return self;
+        }
+        let mut order = Vec::from_iter((0..self.lengths.len()).map(|code| (u32::MAX, code)));
+        for (&row, &code) in self.rows.iter().zip(&self.codes).rev() {
+            order[code as usize].0 = keys[row as usize];
+        }
+        order.sort_unstable();
+        let mut rest = &self.plain[..];
+        let entries =
+            self.lengths.iter().filter_map(|&length| rest.split_off(..size_of::<u32>() + length as usize));
+        let (entries, mut new_codes) = (Vec::from_iter(entries), vec![0; order.len()]);
+        let (mut plain, mut lengths) =
+            (Vec::with_capacity(self.plain.len()), Vec::with_capacity(order.len()));
+        for (new_code, (_, code)) in (0..).zip(order) {
+            plain.extend_from_slice(entries[code]);
+            lengths.push(self.lengths[code]);
+            new_codes[code] = new_code;
+        }
+        Self {
+            plain,
+            lengths,
+            codes: self.codes.iter().map(|&code| new_codes[code as usize]).collect(),
+            rows: self.rows,
+        }
+    }
+
     pub fn encode(&self, column: ColumnDescPtr, rows: usize, zstd: &mut Compressor<'_>) -> Result<Chunk> {
         let kind = column.physical_type();
         let mut metadata = ColumnChunkMetaData::builder(column.clone());
@@ -83,7 +113,11 @@ impl DictionaryColumn {
         // Booleans cannot have a dictionary.
         let encoding = if kind == Type::BOOLEAN { Encoding::PLAIN } else { Encoding::RLE_DICTIONARY };
         if encoding == Encoding::RLE_DICTIONARY {
-            let (buf, num_values) = (zstd.compress(&self.plain)?.into(), self.lengths.len() as u32);
+            let buf = match kind {
+                Type::BYTE_ARRAY => frames::compress(&self.plain, &self.lengths, zstd)?,
+                _ => zstd.compress(&self.plain)?,
+            };
+            let (buf, num_values) = (buf.into(), self.lengths.len() as u32);
             let page = Page::DictionaryPage { buf, num_values, encoding: Encoding::PLAIN, is_sorted: false };
             let written = pages.write_page(CompressedPage::new(page, self.plain.len()))?;
             uncompressed += written.uncompressed_size;

@@ -21,6 +21,9 @@ use crate::{
     write::PAGE_ROWS,
 };
 
+/// Longer values stay in the residual.
+const PROMOTED_BYTES_MAX: usize = 64 << 10;
+
 /// A distinct attribute.
 struct Attribute {
     /// Its promoted column and its code there.
@@ -140,10 +143,13 @@ impl<'a> Group<'a> {
         for (row, &(batch, at)) in self.places.iter().enumerate() {
             for entry in attributes::singletons(sources[batch].value(at)) {
                 let known = distinct.entry(entry).or_insert_with(|| {
-                    let promoted = attributes::entries(entry).next().and_then(|(key, value)| {
-                        let index = layout.promoted_index(column::ATTRIBUTES, key, value)?;
-                        Some((index as u16, columns[index].define(Value::decode(value))))
-                    });
+                    let promoted = attributes::entries(entry)
+                        .next()
+                        .filter(|(_, value)| value.len() <= PROMOTED_BYTES_MAX)
+                        .and_then(|(key, value)| {
+                            let index = layout.promoted_index(column::ATTRIBUTES, key, value)?;
+                            Some((index as u16, columns[index].define(Value::decode(value))))
+                        });
                     Attribute { promoted, pages: 0, is_residual: false }
                 });
                 known.pages |= page_of(row);

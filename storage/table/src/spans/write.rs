@@ -25,6 +25,7 @@ use sextant_storage::{BlockFiles, BlockId, Result, StreamingUpload, names};
 use sextant_tables::{
     Layout, ResidualKeys, row_sizes, sorted_rows,
     spans::{self, column},
+    summary::of_spans,
 };
 use zstd::bulk::Compressor;
 
@@ -35,10 +36,11 @@ use super::{
     group::Group,
 };
 use crate::{
-    TableBlock,
+    TableBlock, VERSION,
     index::IndexBuilder,
     invalid, opening,
     packed::interleave,
+    summary::{self, Summaries},
     write::{PAGE_ROWS, SAMPLE_ROWS, ZSTD_LEVEL, encodings, footer_entries},
 };
 
@@ -113,6 +115,7 @@ pub struct SpanWriter {
     file: SerializedFileWriter<Vec<u8>>,
     pub index: IndexBuilder,
     residual_keys: KeyList,
+    summaries: Summaries,
     /// The size of all rows when they are decoded.
     decoded_bytes: usize,
     zstd: Compressor<'static>,
@@ -135,7 +138,7 @@ impl SpanWriter {
         let sample = starts
             .step_by((rows / SAMPLE_ROWS) | 1)
             .map(|(batch, row)| batch.slice(row, SLICE_ROWS.min(batch.num_rows() - row)));
-        columns.extend(promoted(&Layout::choose(table, &Vec::from_iter(sample)).map_err(invalid)?));
+        columns.extend(promoted(&Layout::choose(table, &Vec::from_iter(sample), false).map_err(invalid)?));
         let fields = Vec::from_iter(table.stored.fields().iter().cloned().chain(columns.into_values()));
         let layout = Layout::of_file(table, &Schema::new(fields), ResidualKeys::new());
         let schema = ArrowSchemaConverter::new().convert(layout.schema()).map_err(invalid)?;
@@ -145,6 +148,7 @@ impl SpanWriter {
             layout,
             index: IndexBuilder::default(),
             residual_keys: KeyList::default(),
+            summaries: Vec::new(),
             decoded_bytes: 0,
             zstd: Compressor::new(ZSTD_LEVEL).map_err(invalid)?,
         })
@@ -184,7 +188,9 @@ impl SpanWriter {
         self.decoded_bytes += bytes;
         let groups = places.len().div_ceil(GROUP_ROWS).max(bytes / GROUP_BYTES).max(1);
         for rows in cut(sizes, places.len().div_ceil(groups).next_multiple_of(PAGE_ROWS), 2 * GROUP_BYTES) {
-            self.write_group(batches, &places[rows.clone()], &sizes[rows]).map_err(invalid)?;
+            let (summary, services) = of_spans(batches, &places[rows.clone()]).map_err(invalid)?;
+            self.write_group(batches, &places[rows.clone()], &sizes[rows], &services).map_err(invalid)?;
+            self.append_summary(summary::encode(summary)?)?;
         }
         Ok(())
     }
@@ -194,6 +200,7 @@ impl SpanWriter {
         batches: &[RecordBatch],
         places: &[(usize, usize)],
         sizes: &[usize],
+        services: &[u32],
     ) -> ParquetResult<()> {
         let (mut group, schema) = (Group::new(batches, places), self.file.schema_descr());
         let (mut promoted, residual) = group.attributes(&self.layout, |key| self.residual_keys.add(key));
@@ -205,7 +212,7 @@ impl SpanWriter {
                 Some(_) => group.dictionary(index),
                 None => std::mem::take(&mut promoted[index]),
             };
-            chunks.push(values.encode(column.clone(), places.len(), &mut self.zstd)?);
+            chunks.push(values.ordered_by(services).encode(column.clone(), places.len(), &mut self.zstd)?);
         }
         group.index(&mut self.index);
         self.append(chunks, places.len())
@@ -220,7 +227,15 @@ impl SpanWriter {
         }
         let rows = block.footer().row_group(group).num_rows() as usize;
         self.decoded_bytes += rows * (GROUP_BYTES / block.rows_in(GROUP_BYTES));
-        self.append(chunks, rows).map_err(invalid)
+        self.append(chunks, rows).map_err(invalid)?;
+        self.append_summary(block.fetch(block.summary_range(group).as_slice()).await?.pop())
+    }
+
+    /// Follows each row group.
+    fn append_summary(&mut self, stored: Option<Bytes>) -> Result<()> {
+        let start = self.file.bytes_written() as u64;
+        self.summaries.push(stored.as_ref().map(|stored| start..start + stored.len() as u64));
+        self.file.write_all(&stored.unwrap_or_default()).map_err(invalid)
     }
 
     /// Adds a row group. Columns without a chunk are null.
@@ -265,7 +280,10 @@ impl SpanWriter {
         let keys =
             ResidualKeys::from_iter(self.residual_keys.is_complete().then_some((name, self.residual_keys.0)));
         let rows: usize = self.index.pages.iter().map(|page| page.rows.len()).sum();
-        for entry in footer_entries(&keys, self.decoded_bytes / rows.max(1))? {
+        for entry in footer_entries(VERSION, &keys, self.decoded_bytes / rows.max(1))?
+            .into_iter()
+            .chain(summary::footer_entry(&self.summaries)?)
+        {
             self.file.append_key_value_metadata(entry);
         }
         let footer_start = self.file.bytes_written();

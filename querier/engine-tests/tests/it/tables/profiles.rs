@@ -1,6 +1,6 @@
 //! Profiles from the distributor to the query engine, compared with sums over the samples that were written.
 
-use std::{collections::BTreeMap, process::Command};
+use std::{collections::BTreeMap, path::PathBuf, process::Command};
 
 use futures::TryStreamExt;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -10,13 +10,13 @@ use sextant_profiles::{Frame, Profile, Sample, ValueType};
 use sextant_querier_engine::{DataSource, Querier};
 use sextant_storage_table::TableSource;
 use sextant_tables::{
-    Column, Selection,
+    Column, Detail, Selection,
     profiles::{column, table},
     texts,
 };
 
 use super::Fixture;
-use crate::stack::{counter, sharing};
+use crate::stack::{Stack, counter, sharing};
 
 const START_NS: i64 = 1_700_000_000_000_000_000;
 const SECOND: i64 = 1_000_000_000;
@@ -59,17 +59,22 @@ fn profile(number: i64) -> Profile {
 type Stacks = BTreeMap<Vec<(String, String, u32)>, i64>;
 
 fn stacks_of(tree: &CallTree) -> Stacks {
-    let mut paths = vec![Vec::new()];
-    for node in &tree.nodes()[1..] {
-        let place = tree.place(node);
-        let frame = (place.function.to_owned(), place.file.to_owned(), place.line);
-        paths.push([&paths[node.parent as usize][..], &[frame]].concat());
+    let (mut stacks, mut open) = (Stacks::new(), Vec::from_iter(tree.roots().map(|root| (root, Vec::new()))));
+    while let Some((node, path)) = open.pop() {
+        let mut below = 0;
+        let own = tree.callees(node, |callee| {
+            let place = tree.place(&callee);
+            below += callee.total;
+            open.push((
+                callee,
+                [&path[..], &[(place.function.to_owned(), place.file.to_owned(), place.line)]].concat(),
+            ));
+        });
+        assert_eq!(own + below, node.total);
+        *stacks.entry(path).or_default() += own as i64;
     }
-    paths
-        .into_iter()
-        .zip(tree.nodes().iter().map(|node| node.self_value))
-        .filter(|(_, sum)| *sum != 0)
-        .collect()
+    stacks.retain(|_, sum| *sum != 0);
+    stacks
 }
 
 fn query(selector: &str) -> ProfileQuery {
@@ -187,6 +192,70 @@ async fn sums_are_the_same_wherever_the_samples_are_and_however_often_they_come(
     fixture.write_profiles(&profiles[..4]).await;
     fixture.compact().await;
     fixture.expect_profiles(&fixture.querier_of(fixture.cold_source()), "merged", &profiles).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_without_trees_are_read_beside_new_ones_and_merged_with_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let (fixture, other) = (Fixture::open(folder.path(), table()).await, Stack::start(1).await);
+    let profiles: Vec<_> = (0..24).map(profile).collect();
+    for part in profiles[12..].chunks(3) {
+        fixture.write_profiles(part).await;
+        fixture.flush().await;
+    }
+    other.distributor.write_profiles(&fixture.tenant, profiles[..12].to_vec()).await.unwrap();
+    fixture.stack.add_released_block(&other, &fixture.tenant, table()).await;
+    for (place, old_blocks) in [("beside", 1), ("merged", 0)] {
+        let is_old = |file: &&PathBuf| file.with_file_name("symbols.json.zst").exists();
+        assert_eq!(fixture.files().iter().filter(is_old).count(), old_blocks);
+        fixture.expect_profiles(&fixture.querier_of(fixture.cold_source()), place, &profiles).await;
+        fixture.compact().await;
+        fixture.remove_replaced_blocks().await;
+    }
+}
+
+/// Long names fill several trees, and many samples a profile make summaries worth storing.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_block_has_several_trees_and_sums_that_save_reads() {
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(folder.path(), table()).await;
+    let large = |number: i64| {
+        let (mut profile, random) = (profile(number), &mut StdRng::seed_from_u64(number as u64));
+        let frame = |n| Frame { function: format!("g{number}.{n:0>900}"), ..Frame::default() };
+        profile.frames.extend((0..1000).map(frame));
+        for own in 20..1020 {
+            let mut sample = profile.samples[own as usize % 60].clone();
+            sample.stack.extend([random.random_range(0..20), own]);
+            profile.samples.push(sample);
+        }
+        profile
+    };
+    let profiles: Vec<_> = (0..24).map(large).collect();
+    for part in profiles.chunks(6) {
+        fixture.write_profiles(part).await;
+        fixture.flush().await;
+    }
+    fixture.compact().await;
+    fixture.remove_replaced_blocks().await;
+    let trees = |file: &PathBuf| {
+        let stacks = std::fs::read(file.with_file_name("stacks.parquet")).unwrap();
+        let size = stacks.len() as u64;
+        sextant_storage::footer_in(stacks.into(), size).unwrap().num_row_groups()
+    };
+    assert!(fixture.files().iter().any(|file| trees(file) > 2));
+    fixture.expect_profiles(&fixture.stack.querier, "large", &profiles).await;
+
+    let DataSource { manifests, shards, cache, .. } = fixture.cold_source();
+    let view = TableSource { manifests, shards, cache }.view(&fixture.tenant, table(), None).await.unwrap();
+    let (columns, mut sums) = ([column::POD, column::VALUE].map(Column::Stored), 0);
+    for meta in &view.manifest.blocks {
+        let block = view.open(meta).await.unwrap();
+        let scan = block.summary_scan(Detail::Sums, &columns, &[], &Selection::default()).unwrap();
+        for group in block.row_groups(None) {
+            sums += block.read_summary(group.index, &scan).await.unwrap().unwrap().0.num_rows() as u64;
+        }
+    }
+    assert!(sums > 0 && sums < fixture.block_rows().await / 100, "{sums}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -315,10 +384,15 @@ fn duckdb_reads_the_stacks() {
     const SCRIPT: &str = r#"
 import duckdb, sys
 print(*duckdb.execute('''
-    WITH symbols AS (SELECT list(json) AS names FROM read_json(?, columns = {json: 'VARCHAR'}, records = false))
-    SELECT names[string_split(stack, ' ')[-1]::INT + 1] AS function, sum(value) FROM read_parquet(?), symbols
-    WHERE stack <> '' GROUP BY 1 ORDER BY 2 DESC LIMIT 1''',
-    [sys.argv[1].replace('rows.parquet', 'symbols.json.zst'), sys.argv[1]]).fetchone(), sep='|')"#;
+    WITH RECURSIVE stacks AS (FROM read_parquet(?)),
+    whole AS (
+        SELECT tree, stack, frames, symbols FROM stacks WHERE stack = 0
+        UNION ALL
+        SELECT s.tree, s.stack, w.frames[:s.depth] || s.frames, w.symbols
+        FROM stacks s JOIN whole w ON (s.tree, s.parent) = (w.tree, w.stack) AND s.stack > 0)
+    SELECT array_to_string([symbols[frame + 1] FOR frame IN frames], ' ') AS names, sum(value)
+    FROM read_parquet(?) JOIN whole USING (tree, stack) WHERE len(frames) > 2 GROUP BY 1 ORDER BY 2 DESC LIMIT 1''',
+    [sys.argv[1].replace('rows.parquet', 'stacks.parquet'), sys.argv[1]]).fetchone(), sep='|')"#;
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let folder = tempfile::tempdir().unwrap();
         let fixture = Fixture::open(folder.path(), table()).await;
@@ -326,7 +400,7 @@ print(*duckdb.execute('''
         fixture.flush().await;
         let output = Command::new("python3").args(["-c", SCRIPT]).args(fixture.files()).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let sql = "SELECT stack[-1], sum(value) FROM profiles WHERE NOT empty(stack) GROUP BY 1 ORDER BY 2 DESC LIMIT 1";
+        let sql = "SELECT array_to_string(stack, ' '), sum(value) FROM profiles WHERE cardinality(stack) > 2 GROUP BY 1 ORDER BY 2 DESC LIMIT 1";
         assert_eq!([String::from_utf8_lossy(&output.stdout).trim()], &fixture.sql(sql).await[..]);
     });
 }

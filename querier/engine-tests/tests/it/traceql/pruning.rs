@@ -5,10 +5,8 @@ use std::sync::Arc;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use sextant_limits::LimitsHandle;
 use sextant_querier_engine::{DataSource, Querier, QuerierConfig};
-use sextant_shard::ShardClient;
-use sextant_storage::{BlockCache, METRICS, Manifest, Manifests, upload_block};
-use sextant_storage_table::{TableSource, write_table_block};
-use sextant_tables::{Column, Selection, Signal, spans};
+use sextant_storage::{BlockCache, METRICS, Manifests};
+use sextant_tables::spans;
 use sextant_traceql_eval::reader::{SearchRequest, TimeRange, TraceReader};
 
 use super::{
@@ -38,29 +36,9 @@ const CONDITIONS: [&str; 8] = [
 
 /// Stores spans in a block without an index, as earlier releases did.
 pub(super) async fn add_released_block(stack: &Stack, spans: &[Span]) {
-    let (other, table, tenant) = (Stack::start(1).await, spans::table(), tenant());
+    let other = Stack::start(1).await;
     write(&other, spans).await;
-    let DataSource { manifests, shards, cache, .. } = other.source.clone();
-    let view = TableSource { manifests, shards, cache }.view(&tenant, table, None).await.unwrap();
-    let (shard, columns) = (
-        other.ingester.shards_of(&tenant).next().unwrap(),
-        Vec::from_iter((0..=table.position).map(Column::Stored)),
-    );
-    let rows = view.recent(shard, &columns, &Selection::default()).await.unwrap();
-    let files = write_table_block(table, rows.batches).unwrap().unwrap();
-    upload_block(&stack.source.store, &tenant, &files).await.unwrap();
-    let add = |old: &Manifest| {
-        let mut new = old.clone();
-        new.blocks.push(files.meta.clone());
-        Ok(new)
-    };
-    stack
-        .source
-        .manifests
-        .of(Signal::Table(table))
-        .commit_blocks(&tenant, &[files.meta.id], add)
-        .await
-        .unwrap();
+    stack.add_released_block(&other, &tenant(), spans::table()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -58,7 +58,7 @@ async fn results(querier: &Querier, tenants: &[ScopedTenant], spans: &[Span]) ->
             "{:?}",
             querier.tag_names(tenants, vec![Scope::Span, Scope::Resource], None, ALWAYS).await.unwrap()
         ),
-        format!("{:?}", querier.tag_values(tenants, field, None, ALWAYS).await.unwrap()),
+        format!("{:?}", querier.tag_values(tenants, field, None, ALWAYS, None).await.unwrap()),
         format!("{:?}", querier.dependencies(tenants, ALWAYS).await.unwrap().value),
     ]);
     results

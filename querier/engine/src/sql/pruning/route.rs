@@ -3,7 +3,8 @@
 //! Columns are followed by position. DataFusion's own pushdown goes by name, and confuses the `time` of two joined tables.
 
 use datafusion::{
-    common::{JoinSide, JoinType, NullEquality},
+    common::{JoinSide, JoinType, NullEquality, tree_node::TreeNodeRecursion},
+    physical_expr_common::physical_expr::is_volatile,
     physical_plan::{
         ExecutionPlan,
         aggregates::AggregateExec,
@@ -99,6 +100,26 @@ pub(super) fn send(plan: &Plan, target: Target, hint: &Hint) -> bool {
         },
     };
     inputs.into_iter().filter(|input| send(input, target.clone(), hint)).count() > 0
+}
+
+/// Whether an operator's expressions have the same values for equal rows.
+pub(super) fn is_deterministic(plan: &Plan) -> bool {
+    let search = &mut |expr: &_| {
+        Ok(if is_volatile(expr) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    };
+    matches!(plan.apply_expressions(search), Ok(TreeNodeRecursion::Continue))
+}
+
+/// Tells the scans below operators that treat each row alone that equal rows count once.
+pub(super) fn send_distinct(plan: &Plan) {
+    let is_per_row = (plan.is::<ProjectionExec>() || plan.is::<FilterExec>()) && plan.fetch().is_none();
+    if let Some(hints) = hints_of(&**plan) {
+        hints.set_distinct();
+    } else if let Some(leaf) = plan.downcast_ref::<DistributedLeafExec>() {
+        leaf.variants().iter().chain([leaf.original()]).for_each(send_distinct);
+    } else if plan.is::<UnionExec>() || keeps_rows(&**plan) || is_per_row && is_deterministic(plan) {
+        plan.children().into_iter().for_each(send_distinct);
+    }
 }
 
 /// The input that a target comes from, and the target there.
