@@ -28,6 +28,9 @@ const PACKED_ROWS: usize = 20;
 /// Rows that stay plain when those before them are packed. [`Group::trends`] and [`Group::last_times`] see no others.
 pub(crate) const PLAIN_ROWS_KEPT: usize = 16;
 
+/// The step by which the room for plain rows grows. Three of them fill it before rows are packed.
+const ROWS_GROWTH: usize = (PACKED_ROWS + PLAIN_ROWS_KEPT) / 3;
+
 /// Marks a missing value. This NaN is unlikely in real data, and is escaped if it occurs.
 const ABSENT: u64 = 0x7ff4_5e78_7461_6e74;
 
@@ -221,6 +224,10 @@ impl Group {
             Err(i) => {
                 let bits = Vec::with_capacity(self.hints.len().max(slot + values.len()));
                 *memory += row_memory(bits.capacity());
+                // Doubling would take most of the memory of a series with its own timestamps.
+                if self.rows.len() == self.rows.capacity() {
+                    self.rows.reserve_exact(ROWS_GROWTH);
+                }
                 self.rows.insert(i, Row { t, bits });
                 i
             }
