@@ -218,6 +218,11 @@ impl TableWriter {
         Ok(RowGroup { columns, schema: self.schema.clone(), rows: 0 })
     }
 
+    /// Makes room for row groups of this size and the footer. A growing buffer would hold the file twice.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.file.inner_mut().reserve_exact(bytes + bytes / 64 + (16 << 10));
+    }
+
     /// Appends a row group to the file.
     pub fn append(&mut self, group: FinishedRowGroup) -> Result<()> {
         let mut writer = self.file.next_row_group().map_err(write_error)?;

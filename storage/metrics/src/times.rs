@@ -96,6 +96,8 @@ pub struct TimeTable {
     /// By the hash of a series' timestamps.
     by_content: HashMap<u128, TimeRef>,
     memory: usize,
+    /// Whether a list has several windows' worth of timestamps.
+    pub is_long: bool,
 }
 
 impl TimeTable {
@@ -127,8 +129,9 @@ impl TimeTable {
             self.targets.push(Vec::new());
         }
         let (lists, packed) = (&mut self.targets[target as usize], List::packed(t));
-        // Its windows have 32 bits for each.
-        self.memory += LIST_BYTES + packed.len() + size_of::<i32>() * t.len();
+        // The file is about as large, and its buffer grows by doubling.
+        self.memory += LIST_BYTES + 3 * packed.len();
+        self.is_long |= t.len() > WINDOW_TIMES;
         lists.push(List::Packed(packed));
         TimeRef { target, pattern: lists.len() as u32 - 1, start: 0 }
     }
@@ -138,9 +141,8 @@ impl TimeTable {
         self.memory
     }
 
-    /// Returns the windows of every target and the series' positions in them.
-    pub fn finish(self) -> (Vec<Window>, Places) {
-        let mut windows = Vec::new();
+    /// Passes on the windows of one target after the other, and returns the series' positions in them.
+    pub fn finish<E>(self, mut add: impl FnMut(Vec<Window>) -> Result<(), E>) -> Result<Places, E> {
         let mut patterns = Vec::with_capacity(self.targets.len());
         for (target, mut lists) in self.targets.into_iter().enumerate() {
             let lists = Vec::from_iter(lists.iter_mut().map(|list| list.plain(&mut 0)));
@@ -160,9 +162,11 @@ impl TimeTable {
                     })
                     .collect(),
             );
+            let mut windows = Vec::new();
             split(target as u32, &union, &mut windows);
+            add(windows)?;
         }
-        (windows, Places { patterns })
+        Ok(Places { patterns })
     }
 }
 
@@ -259,7 +263,12 @@ mod tests {
         let d = table.add(Some(1), &full[50..]);
         let e = table.add(None, &[5, 9, 100_000_000_000, i64::MAX]);
         let f = table.add(None, &[5, 9, 100_000_000_000, i64::MAX]);
-        let (windows, places) = table.finish();
+        let mut windows = Vec::new();
+        let add = |own| {
+            windows.extend(own);
+            Ok::<_, ()>(())
+        };
+        let places = table.finish(add).unwrap();
         for (r, want) in [(a, &full[10..20]), (b, &full[..]), (c, &gap[..]), (d, &full[50..])] {
             let (target, g0, idx) = places.place(r, want.len());
             let grid = times(&windows, target);

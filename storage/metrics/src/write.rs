@@ -181,14 +181,11 @@ impl BlockWriter {
         // A metadata-only block uses its creation time as its time range.
         let (min_t, max_t) = self.time_range().unwrap_or((options.id.created_ms(), options.id.created_ms()));
         let (samples, class_rows) = self.samples.finish()?;
-        let (windows, places) = self.times.finish();
+        let (grid, places) = series::write_grid(self.times, options)?;
         let series =
             series::write_series(&self.terms, self.rows, &places, &class_rows, &self.metadata, options)?;
-        let mut objects: Vec<(&str, Bytes)> = vec![
-            (names::SERIES, series),
-            (names::SAMPLES, samples),
-            (names::GRID, series::write_grid(&windows, options)?),
-        ];
+        let mut objects: Vec<(&str, Bytes)> =
+            vec![(names::SERIES, series), (names::SAMPLES, samples), (names::GRID, grid)];
         let extras = [
             (names::HISTOGRAMS, self.histograms.finish()?),
             (names::EXEMPLARS, extras::write_exemplars(&self.exemplars, options)?),

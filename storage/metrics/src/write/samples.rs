@@ -93,7 +93,7 @@ impl SampleTable {
     pub fn finish(mut self) -> Result<(Bytes, [u64; 6])> {
         let mut first = [0u64; 6];
         let mut at = 0;
-        for (class, mut rows) in Class::STORED.into_iter().zip(self.classes) {
+        for (class, rows) in Class::STORED.into_iter().zip(&mut self.classes) {
             first[class as usize] = at;
             at += rows.rows;
             while !rows.sid.is_empty() {
@@ -101,9 +101,10 @@ impl SampleTable {
                 rows.write(&self.table, n, self.row_group_rows)?;
             }
             rows.end_group()?;
-            for group in rows.finished {
-                self.table.append(group)?;
-            }
+        }
+        self.table.reserve(self.classes.iter().map(|rows| rows.finished_bytes).sum());
+        for group in self.classes.into_iter().flat_map(|rows| rows.finished) {
+            self.table.append(group)?;
         }
         Ok((self.table.finish()?, first))
     }

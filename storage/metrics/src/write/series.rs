@@ -18,7 +18,7 @@ use crate::{
     lists::{Lists, Maps},
     scale::Class,
     tables::{self, TableWriter},
-    times::{Places, WINDOW_TIMES, Window},
+    times::{Places, TimeTable, Window},
 };
 
 /// Timestamps per row group of the grid table.
@@ -204,29 +204,17 @@ fn head_arrays(rows: &[SeriesRow], places: &Places, class_rows: &[u64; 6]) -> Ve
 }
 
 /// Writes `grid.parquet`. A target's windows are in one row group.
-pub fn write_grid(windows: &[Window], options: &BlockOptions) -> Result<Bytes> {
+pub fn write_grid(times: TimeTable, options: &BlockOptions) -> Result<(Bytes, Places)> {
     let b = tables::properties(options.zstd_level)?;
     let b = tables::encoded(b, &["jitter", "list", "element"], Encoding::BYTE_STREAM_SPLIT);
     let b = tables::encoded(b, &["t0"], Encoding::DELTA_BINARY_PACKED);
     // A short grid is always decoded whole.
-    let is_long = windows.iter().any(|window| window.p0 as usize >= WINDOW_TIMES);
+    let is_long = times.is_long;
     let b = tables::encoded(b, &[tables::LAST_TIME], Encoding::DELTA_BINARY_PACKED);
     let b = if is_long { b.set_data_page_size_limit(GRID_PAGE_BYTES) } else { b };
     let mut table =
         TableWriter::new(tables::grid_schema(is_long), tables::with_statistics(b, "target").build())?;
-    let mut rest = windows;
-    while !rest.is_empty() {
-        let mut times = 0;
-        let mut end = 0;
-        while let Some(w) = rest.get(end)
-            && (times < GRID_GROUP_TIMES
-                || rest.get(end.wrapping_sub(1)).is_some_and(|p| p.target == w.target))
-        {
-            times += w.jitter.len();
-            end += 1;
-        }
-        let (group, tail) = rest.split_at(end);
-        rest = tail;
+    let mut write = |group: Vec<Window>| {
         let mut jitter = Lists::<i32>::default();
         group.iter().for_each(|w| jitter.push(w.jitter.iter().copied()));
         let mut columns: Vec<ArrayRef> = vec![
@@ -239,7 +227,20 @@ pub fn write_grid(windows: &[Window], options: &BlockOptions) -> Result<Bytes> {
         if is_long {
             columns.push(Arc::new(Int64Array::from_iter_values(group.iter().map(Window::last_time))));
         }
-        table.append_batch(&columns)?;
+        table.append_batch(&columns)
+    };
+    let (mut group, mut count) = (Vec::new(), 0);
+    let places = times.finish(|windows| {
+        count += windows.iter().map(|window| window.jitter.len()).sum::<usize>();
+        group.extend(windows);
+        if count < GRID_GROUP_TIMES {
+            return Ok(());
+        }
+        count = 0;
+        write(std::mem::take(&mut group))
+    })?;
+    if !group.is_empty() {
+        write(group)?;
     }
-    table.finish()
+    Ok((table.finish()?, places))
 }
