@@ -81,7 +81,7 @@ FURTHER = [
         f'{{bench}} logs {{sextant}} --clickhouse {LOGS} --pod-logs {{pod-logs}} [|--records 1000 --rounds 1 --warm-only]',
         compare('{release} --only logs log-filters pod-logs one-line otlp-logs bulk-logs --pod-logs {pod-logs} --tolerance [1.1|1000]'),
         '{bench} neighbours {sextant} {release} --pod-logs {pod-logs} --only logs --phases cold --clusters [100|2]']),
-    Measurement('shapes', 'scale', 120, [
+    Measurement('shapes', 'shapes', 120, [
         f'{{bench}} shapes {{sextant}} {METRICS} {TRACES} --prometheus {{prometheus}} [--bucket-latency-ms 20|--scale 0.005 --rounds 1 --warm-only]']),
     Measurement('ten-gb', 'logs', 7, [compare('--only log-filters --latency', 10, 1)]),
     Measurement('analyst-large', 'sql', 25, ['{bench} analyst {sextant} --scale [10|0.005] --rounds 1 -- --memory-limit=1GiB']),
