@@ -137,8 +137,9 @@ fn duckdb_reads_the_blocks() {
             let output =
                 python.args(["-c", SCRIPT, &fixture.expand(SQL)]).args(fixture.files()).output().unwrap();
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-            // The residual holds twelve rare attributes and one long value.
-            let expected = format!("600 150 {} 179700 10 200 200 1.5 75 13\n", rows::time_ms(0));
+            // The residual holds twelve rare attributes, and one value that is short enough only for a column of spans.
+            let residual = if table.name() == "spans" { 12 } else { 13 };
+            let expected = format!("600 150 {} 179700 10 200 200 1.5 75 {residual}\n", rows::time_ms(0));
             assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{table:?}");
         }
     });
