@@ -89,7 +89,7 @@ fn sorted_places(
     // A block has a run of each trace for every few seconds. Ordering the runs leaves little to the sort of the spans.
     let mut runs = Vec::from_iter(places.chunk_by(|a, b| a.trace == b.trace));
     runs.sort_unstable_by_key(|run| run[0]);
-    let mut places = runs.concat();
+    places = runs.concat();
     places.chunk_by_mut(|a, b| a.trace == b.trace).for_each(<[Place]>::sort);
     let is_tied = |a: &Place, b: &Place| (a.trace, a.time, a.id) == (b.trace, b.time, b.id);
     if !places.windows(2).any(|pair| is_tied(&pair[0], &pair[1])) {
