@@ -1,17 +1,19 @@
 //! Aggregates spans into cells by series, step and bucket. Partial results merge, so any split of the spans gives the same result.
 
 mod cells;
+mod compare;
 mod dense;
 mod finish;
 mod task;
 
 use sextant_tables::{ArrowError, attributes, spans::column};
-use sextant_traceql::{Compare, Field, Intrinsic, MetricsFunction, Pipeline, Scope};
+use sextant_traceql::{Field, Intrinsic, MetricsFunction, Pipeline, Scope};
 
 pub(crate) use self::finish::NAME_LABEL;
 pub use self::task::{Aggregation, Grid};
 use self::{
     cells::{Cells, Sample},
+    compare::Comparison,
     dense::Dense,
 };
 use crate::{
@@ -65,12 +67,7 @@ struct Metrics {
 
 enum Kind {
     Metrics(Metrics),
-    Compare {
-        selection: Condition,
-        window: Option<std::ops::Range<u64>>,
-        intrinsics: Vec<(String, Expr)>,
-        sets: Vec<Sets>,
-    },
+    Compare(Comparison),
     Values(Expr, Option<(List, Slot)>),
     Names(Vec<Sets>),
 }
@@ -120,16 +117,6 @@ fn field_of(function: &MetricsFunction) -> Option<&Field> {
     }
 }
 
-fn comparison(query: &Compare, intrinsics: &[Intrinsic], scopes: &[Scope], inputs: &mut Inputs) -> Kind {
-    let fields = intrinsics.iter().copied().map(Field::Intrinsic);
-    Kind::Compare {
-        intrinsics: fields.map(|field| (field.to_string(), Expr::field(&field, inputs))).collect(),
-        selection: Condition::compile(&query.selection, inputs),
-        window: query.window.clone(),
-        sets: scopes.iter().map(|&scope| Sets::new(scope, inputs)).collect(),
-    }
-}
-
 impl Aggregator {
     pub fn new(aggregation: &Aggregation, inputs: &mut Inputs) -> Self {
         let (kind, grid) = match aggregation {
@@ -155,9 +142,13 @@ impl Aggregator {
             Aggregation::Compare { query, grid } => {
                 use Intrinsic::*;
                 let own = [Name, Kind, Status, StatusMessage, InstrumentationName, InstrumentationVersion];
-                let compare =
-                    comparison(query, &[&own[..], &ROOT].concat(), &[Scope::Span, Scope::Resource], inputs);
-                (compare, Some(*grid))
+                let compare = Comparison::new(
+                    query,
+                    &[&own[..], &ROOT].concat(),
+                    &[Scope::Span, Scope::Resource],
+                    inputs,
+                );
+                (self::Kind::Compare(compare), Some(*grid))
             }
             Aggregation::Values(field) => (
                 Kind::Values(
@@ -179,8 +170,10 @@ impl Aggregator {
     /// but not their attributes.
     pub fn of_roots(aggregation: &Aggregation, inputs: &mut Inputs) -> Option<Self> {
         let Aggregation::Compare { query, grid } = aggregation else { return None };
-        let (kind, steps) =
-            (comparison(query, &ROOT, &[], inputs), Some((inputs.stored(column::TIME), *grid)));
+        let (kind, steps) = (
+            Kind::Compare(Comparison::new(query, &ROOT, &[], inputs)),
+            Some((inputs.stored(column::TIME), *grid)),
+        );
         let duration = aggregation.is_by_end().then(|| inputs.stored(column::DURATION));
         Some(Self { aggregation: aggregation.clone(), kind, steps, duration, cells: Cells::default() })
     }
@@ -209,7 +202,7 @@ impl Aggregator {
                     }
                 }
             }
-            _ => return rows.into_iter().try_for_each(|at| self.add(at)),
+            _ => return self.add(rows),
         }
         Ok(())
     }
@@ -222,49 +215,50 @@ impl Aggregator {
         range: &crate::reader::TimeRange,
     ) -> Result<()> {
         let (spans, is_by_end) = (spans.iter().map(|&span| span as usize), self.duration.is_some());
-        spans
-            .filter(|&span| is_by_end || range.contains(&trace.start_of(span)))
-            .try_for_each(|span| self.add(trace.at(span)))
+        self.add(
+            spans
+                .filter(|&span| is_by_end || range.contains(&trace.start_of(span)))
+                .map(|span| trace.at(span)),
+        )
     }
 
-    fn add(&mut self, at: At<'_>) -> Result<()> {
-        let cells = &mut self.cells;
-        let duration = self.duration.map_or(0, |slot| at.view(slot).int(at.row).max(0));
-        let timed = self.steps.map(|(time, grid)| (at.view(time).int(at.row).saturating_add(duration), grid));
-        match (&self.kind, timed) {
-            (Kind::Metrics(metrics), Some((time, grid))) => {
-                let at =
-                    metrics.items.as_ref().map(|items| items.find(at)).transpose()?.flatten().unwrap_or(at);
-                if let Some((step, sample)) = grid.step_of(time).zip(metrics.sample(at, time)) {
-                    let series = cells.series(metrics.by.iter().map(|label| label.value(at)));
-                    cells.add(series, step, sample);
+    fn add<'a>(&mut self, spans: impl Iterator<Item = At<'a>>) -> Result<()> {
+        let Self { cells, kind, steps, duration, .. } = self;
+        let timed = |at: At<'a>| {
+            let ((time, grid), duration) =
+                ((*steps)?, duration.map_or(0, |slot| at.view(slot).int(at.row).max(0)));
+            let time = at.view(time).int(at.row).saturating_add(duration);
+            Some((at, time, grid.step_of(time)?))
+        };
+        match kind {
+            Kind::Metrics(metrics) => {
+                for (at, time, step) in spans.filter_map(timed) {
+                    let at = metrics
+                        .items
+                        .as_ref()
+                        .map(|items| items.find(at))
+                        .transpose()?
+                        .flatten()
+                        .unwrap_or(at);
+                    if let Some(sample) = metrics.sample(at, time) {
+                        let series = cells.series(metrics.by.iter().map(|label| label.value(at)));
+                        cells.add(series, step, sample);
+                    }
                 }
             }
-            (Kind::Compare { selection, window, intrinsics, sets }, Some((time, grid))) => {
-                let Some(step) = grid.step_of(time) else { return Ok(()) };
-                let in_window = window.as_ref().is_none_or(|window| window.contains(&(time as u64)));
-                let side = Scalar::Bool(in_window && selection.find(at)?.is_some());
-                let intrinsics = intrinsics.iter().map(|(name, field)| ("", name.as_str(), field.value(at)));
-                let attributes = sets.iter().flat_map(|sets| {
-                    sets.attributes(at).map(|(key, value)| (sets.0.as_str(), key, value.into()))
-                });
-                for (scope, name, value) in
-                    intrinsics.chain(attributes).filter(|(.., value)| *value != Scalar::Nil)
-                {
-                    let series = cells.series([Scalar::String(scope), Scalar::String(name), side, value]);
-                    cells.add(series, step, Sample::default());
+            Kind::Compare(comparison) => comparison.add(cells, spans.filter_map(timed))?,
+            Kind::Values(field, None) => spans.for_each(|at| add_value(cells, field.value(at))),
+            Kind::Values(field, Some((list, slot))) => {
+                for mut at in spans {
+                    for item in at.view(*slot).items(at.row) {
+                        at.items[*list as usize] = Some(item);
+                        add_value(cells, field.value(at));
+                    }
                 }
             }
-            (Kind::Values(field, None), _) => add_value(cells, field.value(at)),
-            (Kind::Values(field, Some((list, slot))), _) => {
-                for item in at.view(*slot).items(at.row) {
-                    let mut at = at;
-                    at.items[*list as usize] = Some(item);
-                    add_value(cells, field.value(at));
-                }
+            Kind::Names(scopes) => {
+                spans.for_each(|at| scopes.iter().for_each(|sets| add_names(cells, sets, at)))
             }
-            (Kind::Names(scopes), _) => scopes.iter().for_each(|sets| add_names(cells, sets, at)),
-            (Kind::Metrics(_) | Kind::Compare { .. }, None) => {}
         }
         Ok(())
     }

@@ -183,6 +183,15 @@ impl<'a> Scalar<'a> {
         }
     }
 
+    /// The keys of the first `count` values of a key, and of the others.
+    pub(crate) fn split_key(key: &[u8], count: usize) -> (&[u8], &[u8]) {
+        let end = (0..count).try_fold(0, |at, _| {
+            let &[_, a, b, c, d] = key.get(at..)?.first_chunk()?;
+            Some(at + 5 + u32::from_le_bytes([a, b, c, d]) as usize)
+        });
+        end.and_then(|end| key.split_at_checked(end)).unwrap_or((key, &[]))
+    }
+
     /// The values of a key.
     pub(crate) fn read_key(mut key: &'a [u8]) -> impl Iterator<Item = Self> {
         std::iter::from_fn(move || {

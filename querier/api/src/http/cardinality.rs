@@ -1,11 +1,9 @@
 //! Cardinality endpoints: Prometheus' `/status/tsdb` and Mimir's `/cardinality/…`.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{Router, response::Response};
+use hashbrown::HashMap;
 use serde_json::{Value, json};
 use sextant_model::{Labels, Matcher};
 use sextant_proto::SelectLimits;
@@ -50,14 +48,7 @@ impl Tally {
     }
 
     fn add(&mut self, name: &str, value: &str) {
-        if !self.0.contains_key(name) {
-            self.0.insert(name.to_owned(), HashMap::new());
-        }
-        let Some(values) = self.0.get_mut(name) else { return };
-        match values.get_mut(value) {
-            Some(n) => *n += 1,
-            None => drop(values.insert(value.to_owned(), 1)),
-        }
+        *self.0.entry_ref(name).or_default().entry_ref(value).or_default() += 1;
     }
 }
 

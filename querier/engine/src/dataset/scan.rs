@@ -1,7 +1,6 @@
 //! Visits every series of a selection once without holding them all in memory, for cardinality statistics.
 
-use std::collections::HashSet;
-
+use hashbrown::HashSet;
 use parking_lot::Mutex;
 use sextant_compile_once::compile_once;
 use sextant_model::{Labels, SeriesId};

@@ -124,13 +124,13 @@ impl Cells {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut keys: Vec<_> = self.series.iter().collect();
-        keys.sort_unstable_by_key(|(_, series)| **series);
+        let mut keys = vec![&[][..]; self.series.len()];
+        self.series.iter().for_each(|(key, &series)| keys[series as usize] = key);
         let mut out = Vec::with_capacity(
             self.key_bytes + CELL_BYTES * self.cells.len() + 40 * self.exemplars.len() + 8,
         );
         out.put_u32_le(keys.len() as u32);
-        for (key, _) in keys {
+        for key in keys {
             out.put_u32_le(key.len() as u32);
             out.put_slice(key);
         }

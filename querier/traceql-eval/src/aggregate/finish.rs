@@ -8,7 +8,7 @@ use sextant_traceql::{AggregateOp, MetricsAggregation, MetricsFunction, Scope, T
 use super::{
     Aggregation, Aggregator, Grid,
     cells::{Cell, Place},
-    field_of,
+    compare, field_of,
 };
 use crate::{
     reader::{Exemplar, Labels, Series, TagValue},
@@ -20,12 +20,15 @@ type Cells<'a> = &'a [(Place, Cell)];
 /// The label of a series that has no other.
 pub(crate) const NAME_LABEL: &str = "__name__";
 
-fn label(name: &str, value: Value<'_>) -> (String, opentelemetry_proto::tonic::common::v1::AnyValue) {
+pub(super) fn label(
+    name: &str,
+    value: Value<'_>,
+) -> (String, opentelemetry_proto::tonic::common::v1::AnyValue) {
     (name.to_owned(), value.to_otlp())
 }
 
 /// A sample at every step.
-fn filled(grid: Grid, counts: impl IntoIterator<Item = (u32, f64)>) -> Vec<(i64, f64)> {
+pub(super) fn filled(grid: Grid, counts: impl IntoIterator<Item = (u32, f64)>) -> Vec<(i64, f64)> {
     let mut samples: Vec<_> = (0..grid.steps()).map(|step| (grid.time(step), 0.0)).collect();
     counts.into_iter().for_each(|(step, count)| {
         samples.get_mut(step as usize).into_iter().for_each(|sample| sample.1 += count)
@@ -85,14 +88,8 @@ impl Aggregator {
                 }
             },
             Aggregation::Compare { query, grid } => {
-                let names: hashbrown::HashSet<_> = self
-                    .cells
-                    .series
-                    .keys()
-                    .map(|key| compared_name(&Vec::from_iter(Scalar::read_key(key))))
-                    .collect();
                 let per_name = (query.top_n as usize).saturating_add(2).saturating_mul(2);
-                (names.len().saturating_mul(per_name).min(3 * self.series()), grid.steps())
+                (compare::names(&self.cells).saturating_mul(per_name).min(3 * self.series()), grid.steps())
             }
             Aggregation::Values(_) | Aggregation::Names(_) => (0, 0),
         };
@@ -111,7 +108,9 @@ impl Aggregator {
                     self.metrics(&query, grid, (series, &values, cells), &mut out)
                 });
             }
-            Aggregation::Compare { query, grid } => self.comparison(query.top_n as usize, grid, &mut out),
+            Aggregation::Compare { query, grid } => {
+                out = compare::finish(&self.cells, query.top_n as usize, grid)
+            }
             Aggregation::Values(_) | Aggregation::Names(_) => {}
         }
         out.retain(|series| !series.samples.is_empty());
@@ -193,39 +192,6 @@ impl Aggregator {
         }
     }
 
-    /// For each attribute and side, the counts of its most frequent values and of all spans that have it.
-    fn comparison(&self, top_n: usize, grid: Grid, out: &mut Vec<Series>) {
-        let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        self.for_each_series(|_, key, cells| {
-            if let [.., Scalar::Bool(is_selected), value] = key[..] {
-                let total: u64 = cells.iter().map(|(_, cell)| cell.count).sum();
-                by_name.entry((compared_name(&key), is_selected)).or_default().push((
-                    total,
-                    value,
-                    Vec::from_iter(counts(cells)),
-                ));
-            }
-        });
-        let mut add = |meta: (&str, &str), name: &str, value: Scalar<'_>, counts: Vec<(u32, f64)>| {
-            let labels = vec![label(meta.0, Value::String(meta.1)), (name.to_owned(), value.to_otlp())];
-            out.push(Series { labels, samples: filled(grid, counts), exemplars: Vec::new() });
-        };
-        let mut truncated = None;
-        for ((name, is_selected), mut values) in by_name {
-            let side = if is_selected { "selection" } else { "baseline" };
-            let total = values.iter().flat_map(|(.., counts)| counts).copied().collect();
-            add(("__meta_type", &format!("{side}_total")), &name, Scalar::Nil, total);
-            if values.len() > top_n && truncated.replace(name.clone()).as_ref() != Some(&name) {
-                add(("__meta_error", "__too_many_values__"), &name, Scalar::Nil, Vec::new());
-            }
-            values.sort_by_key(|(total, ..)| std::cmp::Reverse(*total));
-            values
-                .into_iter()
-                .take(top_n)
-                .for_each(|(_, value, counts)| add(("__meta_type", side), &name, value, counts));
-        }
-    }
-
     /// The result of [`Aggregation::Values`].
     pub fn into_values(self) -> Vec<TagValue> {
         let value = |value| match value {
@@ -256,14 +222,5 @@ impl Aggregator {
         }
         names.values_mut().for_each(|names| names.sort_unstable());
         names
-    }
-}
-
-/// The attribute of a series of `compare`.
-fn compared_name(key: &[Scalar<'_>]) -> String {
-    match key {
-        [Scalar::String(""), Scalar::String(name), ..] => (*name).to_owned(),
-        [Scalar::String(scope), Scalar::String(name), ..] => format!("{scope}.{name}"),
-        _ => String::new(),
     }
 }
