@@ -10,7 +10,7 @@ use arrow_buffer::{BooleanBuffer, NullBuffer, OffsetBuffer, ScalarBuffer, bit_ut
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef, TimeUnit};
 use arrow_select::dictionary::garbage_collect_any_dictionary;
 
-use crate::{Result, Table, attributes};
+use crate::{Frame, Result, Table, attributes};
 
 /// An array of [`text_type`] or [`shared_type`]. Its values may repeat, and some may be unused.
 pub type Dictionary = DictionaryArray<Int32Type>;
@@ -83,17 +83,29 @@ pub enum Column {
     Stored(usize),
     /// The encoded values of one key of an attribute column, as [`shared_type`]. Null where the key is absent.
     Attribute(usize, Arc<str>),
+    /// One symbol of a column of [`symbols_type`], as [`text_type`]. Null where the list lacks it.
+    Frame(usize, Frame),
 }
 
 impl Column {
-    /// Resolves `name` or `name.key`.
+    /// Resolves `name`, `name.key` or `name[frame]`.
     pub fn parse(table: Table, name: &str) -> Option<Self> {
-        let (column, key) = name.split_once('.').map_or((name, None), |(column, key)| (column, Some(key)));
-        let index = table.stored.index_of(column).ok()?;
-        match key {
-            None => Some(Self::Stored(index)),
-            Some(key) => Self::Stored(index).is_attributes(table).then(|| Self::Attribute(index, key.into())),
+        let (column, part) = name.split_at(name.find(['.', '[']).unwrap_or(name.len()));
+        let (index, field) = table.stored.column_with_name(column)?;
+        if part.is_empty() {
+            Some(Self::Stored(index))
+        } else if let Some(key) = part.strip_prefix('.') {
+            Self::Stored(index).is_attributes(table).then(|| Self::Attribute(index, key.into()))
+        } else {
+            let frame = Frame::parse(part.strip_prefix('[')?.strip_suffix(']')?)?;
+            (*field.data_type() == symbols_type()).then_some(Self::Frame(index, frame))
         }
+    }
+
+    /// The stored column that it is, or that it is a part of.
+    pub fn index(&self) -> usize {
+        let (Self::Stored(index) | Self::Attribute(index, _) | Self::Frame(index, _)) = self;
+        *index
     }
 
     /// The inverse of [`Self::parse`].
@@ -101,6 +113,7 @@ impl Column {
         match self {
             Self::Stored(index) => table.stored.field(*index).name().clone(),
             Self::Attribute(index, key) => format!("{}.{key}", table.stored.field(*index).name()),
+            Self::Frame(index, frame) => format!("{}[{frame}]", table.stored.field(*index).name()),
         }
     }
 
@@ -108,6 +121,7 @@ impl Column {
         match self {
             Self::Stored(index) => table.stored.field(*index).clone(),
             Self::Attribute(..) => Field::new(self.name(table), shared_type(), true),
+            Self::Frame(..) => Field::new(self.name(table), text_type(), true),
         }
     }
 
@@ -128,12 +142,19 @@ impl Column {
 
     /// Like [`Self::read`], for the rows that are `kept`.
     pub fn read_where(&self, stored: &RecordBatch, kept: Option<&BooleanArray>) -> Result<ArrayRef> {
-        let (Self::Stored(index) | Self::Attribute(index, _)) = self;
-        let column = stored.column(*index);
+        let column = stored.column(self.index());
         let column =
             kept.map_or_else(|| Ok(column.clone()), |kept| arrow_select::filter::filter(column, kept))?;
-        let Self::Attribute(_, key) = self else { return Ok(column) };
-        attribute_values(&column, key)
+        self.of_stored(&column)
+    }
+
+    /// Computes it from the array of its [stored column](Self::index).
+    pub(crate) fn of_stored(&self, stored: &ArrayRef) -> Result<ArrayRef> {
+        match self {
+            Self::Stored(_) => Ok(stored.clone()),
+            Self::Attribute(_, key) => attribute_values(stored, key),
+            Self::Frame(_, frame) => frame.of_lists(stored),
+        }
     }
 }
 

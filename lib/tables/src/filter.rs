@@ -145,7 +145,10 @@ impl Filter {
     pub fn deletion(table: Table, selectors: &[Vec<Matcher>], range_ms: RangeInclusive<i64>) -> Result<Self> {
         let mut columns = vec![Column::Stored(table.time)];
         for Matcher { name, .. } in selectors.iter().flatten() {
-            let column = Column::parse(table, name).filter(|column| !sql_type(table, column).is_nested());
+            let is_plain = |column: &Column| {
+                !matches!(column, Column::Frame(..)) && !sql_type(table, column).is_nested()
+            };
+            let column = Column::parse(table, name).filter(is_plain);
             columns.push(column.ok_or_else(|| {
                 let table = table.name();
                 ArrowError::InvalidArgumentError(format!(

@@ -229,7 +229,7 @@ impl Layout {
     /// For each of some columns that is a list of symbols, its index and its place among all such columns.
     pub fn lists_among<'a>(&'a self, columns: &'a [Column]) -> impl Iterator<Item = (usize, usize)> + 'a {
         let is_read = |(index, _): &(usize, usize)| {
-            columns.contains(&Column::Stored(*index)) && self.stored[*index].is_some()
+            columns.iter().any(|column| column.index() == *index) && self.stored[*index].is_some()
         };
         list_columns(self.table).zip(0..).filter(is_read)
     }
@@ -242,6 +242,16 @@ impl Layout {
     /// The layout that reads the lists of some columns in one row group. With `gives_trees`, they come as [`Stacks::column`].
     pub fn with_trees(&self, trees: Vec<(usize, Stacks)>, gives_trees: bool) -> Self {
         Self { lists: Lists::Trees(trees, gives_trees), ..self.clone() }
+    }
+
+    /// The layout that reads only the residuals of attribute columns.
+    pub fn without_promoted(&self) -> Self {
+        Self { promoted: Vec::new(), ..self.clone() }
+    }
+
+    /// The key of each promoted column of an attribute column, with its index in the file.
+    pub fn promoted_keys(&self, column: &Column) -> impl Iterator<Item = (&str, usize)> {
+        self.promoted_for(column).iter().map(|promoted| (&*promoted.key, promoted.index))
     }
 
     fn holds_symbols(&self, column: usize) -> bool {
@@ -272,7 +282,7 @@ impl Layout {
 
     fn promoted_for(&self, column: &Column) -> &[Promoted] {
         let order = |promoted: &Promoted| match column {
-            Column::Stored(index) => promoted.column.cmp(index),
+            Column::Stored(index) | Column::Frame(index, _) => promoted.column.cmp(index),
             Column::Attribute(index, key) => (promoted.column, &*promoted.key).cmp(&(*index, key)),
         };
         let first = self.promoted.partition_point(|promoted| order(promoted).is_lt());

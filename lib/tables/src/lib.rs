@@ -21,6 +21,7 @@ pub mod audit;
 mod batch;
 mod column;
 mod filter;
+mod frame;
 mod hash;
 pub mod kubernetes;
 mod layout;
@@ -44,6 +45,7 @@ pub use column::{
     symbols_array, symbols_type, text_type, texts, time_type,
 };
 pub use filter::{Detail, Filter, Keys, Selection, filter_rows};
+pub use frame::Frame;
 pub use hash::row_hashes;
 pub use layout::{Layout, ResidualKeys, TREE_COLUMN};
 pub use order::{SortKeys, row_sizes, sorted_batches, sorted_rows};

@@ -118,6 +118,15 @@ impl Stacks {
         self.depth(stack) + self.own(stack).len()
     }
 
+    /// The frame of a stack that has `depth` others before it.
+    #[inline]
+    pub(crate) fn frame(&self, mut stack: usize, depth: usize) -> i32 {
+        while depth < self.depth(stack) {
+            stack = self.parent(stack);
+        }
+        self.own(stack)[depth - self.depth(stack)]
+    }
+
     /// Appends all frames of a stack, the outermost first.
     pub fn push_frames(&self, mut stack: usize, out: &mut Vec<i32>) {
         let (start, mut end) = (out.len(), self.length(stack));

@@ -7,10 +7,11 @@ use arrow_array::{ArrayRef, BooleanArray, RecordBatch, new_null_array};
 use arrow_schema::ArrowError;
 use arrow_select::filter::filter_record_batch;
 
-pub use self::{profiles::ProfileSums, spans::of_spans};
-use crate::{
-    Column, Detail, Filter, Result, Selection, Table, column::attribute_values, filter_rows, new_batch,
+pub use self::{
+    profiles::ProfileSums,
+    spans::{has_keys, keys_row, of_spans},
 };
+use crate::{Column, Detail, Filter, Result, Selection, Table, filter_rows, new_batch};
 
 /// A scan, as far as a summary must know it.
 pub struct SummaryScan {
@@ -52,15 +53,9 @@ impl SummaryScan {
         if self.absent.contains(column) {
             return Ok(new_null_array(column.field(self.table).data_type(), rows.num_rows()));
         }
-        let (Column::Stored(index) | Column::Attribute(index, _)) = column;
-        let field = self.table.stored.field(*index);
+        let field = self.table.stored.field(column.index());
         let stored = rows.column_by_name(field.name()).filter(|array| array.data_type() == field.data_type());
-        let stored = stored.ok_or_else(|| invalid(field.name()))?;
-        if let Column::Attribute(_, key) = column {
-            attribute_values(stored, key)
-        } else {
-            Ok(stored.clone())
-        }
+        column.of_stored(stored.ok_or_else(|| invalid(field.name()))?)
     }
 
     fn passing(&self, rows: &RecordBatch, filters: &[Filter]) -> Result<RecordBatch> {

@@ -43,7 +43,7 @@ fn converted_type(stored: &DataType) -> DataType {
 pub fn sql_type(table: Table, column: &Column) -> DataType {
     match column {
         Column::Stored(index) => converted_type(table.stored.field(*index).data_type()),
-        Column::Attribute(..) => text_type(),
+        Column::Attribute(..) | Column::Frame(..) => text_type(),
     }
 }
 

@@ -35,6 +35,7 @@ use sextant_storage::{
 use sextant_storage_metrics::{BlockReader, BlockSelect, SelectHints, merge_series_sets};
 use sextant_tables::Signal;
 
+pub use self::listing::Smallest;
 pub use self::parts::SelectParts;
 pub use self::parts::set_bytes;
 use self::parts::{ReadBudget, Source};

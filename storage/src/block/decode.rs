@@ -9,12 +9,12 @@ use parquet::{
         FieldLevels,
         arrow_reader::{ParquetRecordBatchReader, RowGroups, RowSelection, RowSelector},
     },
-    basic::{Compression, Type},
+    basic::{Compression, Encoding, Type},
     column::{
         page::{Page, PageIterator, PageMetadata, PageReader},
         reader::ColumnReaderImpl,
     },
-    data_type::Int32Type,
+    data_type::{BoolType, Int32Type},
     errors::{ParquetError, Result},
     file::{
         metadata::{ParquetMetaData, RowGroupMetaData},
@@ -33,6 +33,8 @@ use crate::BlockId;
 const CACHED_DICTIONARY_BYTES: usize = 512;
 /// A read of one row in this many would need nearly all frames.
 const FRAMED_ROWS_SHARE: usize = 4;
+/// A search for a value looks at this many rows at a time.
+const TESTED_ROWS: usize = 4096;
 
 /// The fetched pages of some rows of a row group.
 pub struct GroupPages<'a> {
@@ -58,6 +60,32 @@ impl GroupPages<'_> {
         ParquetRecordBatchReader::try_new_with_row_groups(columns, self, batch_rows, self.rows.map(sparse))
     }
 
+    /// Whether a nullable column has a value in a selected row that `is_wanted`. It decodes neither values nor the dictionary.
+    pub fn has_value(&self, leaf: usize, is_wanted: impl Fn(usize) -> bool) -> Result<bool> {
+        let mut pages = Pages { is_blanked: true, ..self.pages(leaf)? };
+        if pages.peek_next_page()?.is_some_and(|page| page.is_dict) {
+            pages.skip_next_page()?;
+        }
+        let flags = Arc::new(SchemaType::primitive_type_builder("flag", Type::BOOLEAN).build()?);
+        let column = Arc::new(ColumnDescriptor::new(flags, 1, 0, "flag".into()));
+        let mut reader = ColumnReaderImpl::<BoolType>::new(column, Box::new(pages));
+        let all = RowSelection::from(vec![RowSelector::select(self.num_rows())]);
+        let (mut first, mut read) = (0, 0);
+        for run in self.rows.unwrap_or(&all).iter() {
+            let rows = first..first + run.row_count;
+            first = rows.end;
+            for start in rows.clone().step_by(TESTED_ROWS).filter(|_| !run.skip) {
+                let (count, mut levels) = (TESTED_ROWS.min(rows.end - start), Vec::new());
+                reader.skip_records(start - std::mem::replace(&mut read, start + count))?;
+                let (_, values, _) = reader.read_records(count, Some(&mut levels), None, &mut Vec::new())?;
+                if values > 0 && (start..).zip(levels).any(|(row, level)| level > 0 && is_wanted(row)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     fn selected(&self) -> usize {
         self.rows.map_or_else(|| self.num_rows(), RowSelection::row_count)
     }
@@ -79,6 +107,7 @@ impl GroupPages<'_> {
             compressed: self.open(leaf, true)?,
             bytes_max: chunk.uncompressed_size().clamp(0, i32::MAX.into()) as usize,
             dictionary: None,
+            is_blanked: false,
             cache: self.dictionaries.map(|(cache, block)| (cache.clone(), key(block))),
             stats: self.stats.cloned(),
         })
@@ -167,7 +196,9 @@ struct Pages {
     bytes_max: usize,
     /// Replaces the stored one.
     dictionary: Option<Bytes>,
-    /// Where the stored one is cached.
+    /// Makes the values of each page read as some booleans, so that only its nulls are real.
+    is_blanked: bool,
+    /// Where the stored dictionary is cached.
     cache: Option<(Arc<BlockCache>, CacheKey)>,
     stats: Option<Arc<ReadStats>>,
 }
@@ -206,6 +237,10 @@ impl PageReader for Pages {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
         let mut page = self.compressed.get_next_page()?;
         match &mut page {
+            Some(Page::DataPage { buf, encoding, num_values, .. }) if self.is_blanked => {
+                let padding = vec![0; *num_values as usize / 8 + 1];
+                (*buf, *encoding) = ([&self.decompress(buf)?[..], &padding].concat().into(), Encoding::PLAIN);
+            }
             Some(Page::DataPage { buf, .. }) => *buf = self.decompress(buf)?,
             Some(Page::DictionaryPage { buf, .. }) => *buf = self.dictionary(buf)?,
             Some(Page::DataPageV2 { .. }) => {

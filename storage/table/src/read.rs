@@ -6,11 +6,11 @@ use arrow_array::{ArrayRef, BooleanArray, RecordBatch};
 use arrow_schema::{ArrowError, SchemaRef};
 use arrow_select::filter::filter_record_batch;
 use futures::{FutureExt, Stream, TryFutureExt, TryStreamExt, stream};
-use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, RowSelection};
+use parquet::arrow::arrow_reader::RowSelection;
 use sextant_storage::Result;
 use sextant_tables::{Column, Detail, Filter, Layout, Selection, batch_bytes, filter_rows, new_batch};
 
-use super::{BatchSize, RowGroupRead, TableBlock, TraceHashes};
+use super::{BatchSize, RowGroupRead, TableBlock, TraceHashes, decode::Decoder};
 
 const BATCH_ROWS: usize = 8192;
 
@@ -23,7 +23,7 @@ struct Reader {
     inputs: Vec<usize>,
     runs: std::vec::IntoIter<(RowGroupRead, usize)>,
     /// With the bytes of its pages.
-    decoder: Option<(ParquetRecordBatchReader, usize)>,
+    decoder: Option<(Decoder, usize)>,
     dictionary_bytes: usize,
 }
 

@@ -2,7 +2,7 @@
 //! wide columns are then decoded only for the rows that remain. A page that an index has singled out caches those too, if a condition
 //! needs much of them. An attribute with large values is decoded only for the rows that remain, if those are few.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow_array::RecordBatch;
 use arrow_schema::SchemaRef;
@@ -13,7 +13,10 @@ use futures::{
 use parquet::arrow::arrow_reader::RowSelection;
 use sextant_storage::{CHUNK_BYTES, CacheKey, ReadRanges, ReadStats, Result, frames::FRAMED_BYTES_MIN};
 use sextant_tables::{
-    Column, Filter, Selection, batch_bytes, new_batch, size::CELL_BYTES, spans::column::ATTRIBUTES,
+    Column, Detail, Filter, Selection, batch_bytes, new_batch,
+    size::CELL_BYTES,
+    spans::column::ATTRIBUTES,
+    summary::{has_keys, keys_row},
 };
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -41,12 +44,17 @@ pub struct PageScan {
     filters: Vec<Filter>,
     selection: Selection,
     batch_bytes: usize,
+    needs_only_keys: bool,
 }
 
 impl PageScan {
     pub fn new(columns: Vec<Column>, filters: Vec<Filter>, selection: Selection, batch_bytes: usize) -> Self {
         let schema = Column::schema(sextant_tables::spans::table(), &columns);
-        Self { columns, schema, filters, selection, batch_bytes }
+        Self { columns, schema, filters, selection, batch_bytes, needs_only_keys: false }
+    }
+
+    pub fn with_detail(self, detail: Detail) -> Self {
+        Self { needs_only_keys: detail == Detail::Keys && self.columns.iter().all(has_keys), ..self }
     }
 }
 
@@ -159,7 +167,13 @@ impl PageRead {
             return Ok(stream::iter(batches).boxed());
         }
         let rows = self.live_rows(live.iter());
+        let (mut layout, mut keys) = (block.layout.clone(), None);
+        if scan.needs_only_keys && wide.is_empty() {
+            (layout, keys) =
+                (Arc::new(layout.without_promoted()), Some(self.promoted_keys(&live, &scan).await?));
+        }
         let block = TableBlock {
+            layout,
             deletions: Vec::new(),
             scope: Vec::new(),
             first_filters: wide,
@@ -170,7 +184,7 @@ impl PageRead {
             let memory = pages + batch_bytes(&batch);
             (batch, memory)
         };
-        Ok(batches.map_ok(with_batch).boxed())
+        Ok(stream::iter(keys.map(|keys| Ok((keys, 0)))).chain(batches).map_ok(with_batch).boxed())
     }
 
     /// Drops the rows that fail a filter, or adds the filter to `wide` if its columns cannot be cached.
@@ -231,11 +245,21 @@ impl PageRead {
         let Column::Attribute(ATTRIBUTES, _) = column else { return false };
         let (group, promoted) =
             (self.block.footer().row_group(self.group), self.block.layout().promoted_inputs(column));
-        // Promoted columns come last, and have one leaf each.
-        let more_leaves = group.num_columns() - self.block.layout().schema().fields().len();
-        promoted
-            .into_iter()
-            .any(|index| group.column(index + more_leaves).uncompressed_size() >= FRAMED_BYTES_MIN as i64)
+        let bytes = |index| group.column(self.block.promoted_leaf(index)).uncompressed_size();
+        promoted.into_iter().any(|index| bytes(index) >= FRAMED_BYTES_MIN as i64)
+    }
+
+    /// A row with the promoted keys that the live rows have.
+    async fn promoted_keys(&self, live: &[Live<'_>], scan: &PageScan) -> Result<RecordBatch> {
+        let (block, mut is_live) =
+            (&self.block, vec![false; live.last().map_or(0, |(page, _)| page.rows.end)]);
+        live.iter()
+            .for_each(|(page, mask)| mask.rows().for_each(|row| is_live[page.rows.start + row] = true));
+        let (pages, mut keys) = (self.rows(live.iter().map(|(page, _)| page.rows.clone())), BTreeMap::new());
+        for column in &scan.columns {
+            keys.insert(column.index(), block.promoted_keys(&pages, column, |row| is_live[row]).await?);
+        }
+        keys_row(&scan.columns, |index| keys[&index].clone()).map_err(|e| block.corrupt(e))
     }
 
     /// Fills in the missing pages, unless the column is too wide. With `is_part`, they have only their live rows.
@@ -319,6 +343,7 @@ fn column_number(column: &Column) -> u128 {
     match column {
         Column::Stored(index) => *index as u128,
         Column::Attribute(index, key) => xxh3_128_with_seed(key.as_bytes(), *index as u64),
+        Column::Frame(index, frame) => xxh3_128_with_seed(frame.to_string().as_bytes(), *index as u64),
     }
 }
 

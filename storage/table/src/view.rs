@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
+use arrow_schema::SchemaRef;
 use arrow_select::filter::filter_record_batch;
 use futures::{FutureExt, TryFutureExt, future};
 use sextant_compile_once::compile_once;
@@ -15,7 +16,7 @@ use sextant_storage::{
     BlockCache, BlockMeta, HeadError, Heads, Keep, Manifest, Manifests, Objects, ReadStats, Result,
     readable_manifest, readable_shards,
 };
-use sextant_tables::{ArrowError, Column, Filter, Selection, Signal, Table, alerts, filter_rows};
+use sextant_tables::{ArrowError, Column, Filter, Selection, Signal, Table, alerts, filter_rows, new_batch};
 
 use super::TableBlock;
 
@@ -158,9 +159,9 @@ impl TableView {
         columns: &[Column],
         selection: &Selection,
     ) -> Result<TableRows, ShardError> {
-        let head = HeadRead::new(columns, &self.visible(selection), &[]);
+        let head = HeadRead::new(self.table, columns, &self.visible(selection), &[]);
         let mut rows = self.scan_head(shard, self.manifest.covered(shard), &head, selection).await?;
-        if !head.filters.is_empty() {
+        if !head.filters.is_empty() || head.requested != columns {
             for batch in &mut rows.batches {
                 *batch = head.finish(batch).map_err(|e| ShardError::Malformed(e.to_string()))?;
             }
@@ -180,8 +181,10 @@ impl TableView {
         filters: &[Filter],
         enough: Option<u64>,
     ) -> Result<HeadRows, HeadError> {
-        let (head, covered) =
-            (HeadRead::new(columns, &self.visible(selection), filters), self.manifest.covered(shard));
+        let (head, covered) = (
+            HeadRead::new(self.table, columns, &self.visible(selection), filters),
+            self.manifest.covered(shard),
+        );
         let manifests = self.source.manifests.of(Signal::Table(self.table));
         let ask = |shard, after| match after > covered && enough.is_some_and(|enough| after >= enough) {
             true => future::ok(None).boxed(),
@@ -215,7 +218,7 @@ impl TableView {
                 .map_or_else(|| self.tenant.clone(), |wanted| self.tenant.with_scope(wanted)),
             table: self.table,
             after,
-            columns: head.columns.clone(),
+            columns: head.requested.clone(),
             selection: selection.clone(),
         };
         self.source.shards.scan_table(shard, scan).await
@@ -226,19 +229,38 @@ impl TableView {
 struct HeadRead {
     /// The caller's `outputs`, then those that only filters read.
     columns: Vec<Column>,
+    schema: SchemaRef,
+    /// What the head sends for them.
+    requested: Vec<Column>,
     outputs: usize,
     /// The `scope_filters`, then the caller's.
     filters: Vec<Filter>,
     scope_filters: usize,
 }
 
+/// Heads send whole stacks, since those of 0.5.0 know no frames.
+fn whole(column: &Column) -> Column {
+    if let Column::Frame(index, _) = column { Column::Stored(*index) } else { column.clone() }
+}
+
 impl HeadRead {
-    fn new(outputs: &[Column], scope: &[Filter], filters: &[Filter]) -> Self {
+    fn new(table: Table, outputs: &[Column], scope: &[Filter], filters: &[Filter]) -> Self {
         let (mut columns, filters) = (outputs.to_vec(), [scope, filters].concat());
         for column in filters.iter().flat_map(|filter| &filter.columns) {
             columns.extend((!columns.contains(column)).then(|| column.clone()));
         }
-        Self { columns, outputs: outputs.len(), filters, scope_filters: scope.len() }
+        let mut requested = Vec::new();
+        for column in columns.iter().map(whole) {
+            requested.extend((!requested.contains(&column)).then_some(column));
+        }
+        Self {
+            requested,
+            schema: Column::schema(table, &columns),
+            columns,
+            outputs: outputs.len(),
+            filters,
+            scope_filters: scope.len(),
+        }
     }
 
     fn batches(self, rows: TableRows) -> Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>> + Send> {
@@ -250,6 +272,13 @@ impl HeadRead {
     }
 
     fn finish(&self, batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+        let own = |column: &Column| {
+            let sent =
+                batch.column(self.requested.iter().position(|one| *one == whole(column)).unwrap_or_default());
+            if let Column::Frame(_, frame) = column { frame.of_lists(sent) } else { Ok(sent.clone()) }
+        };
+        let arrays = self.columns.iter().map(own).collect::<Result<_, _>>()?;
+        let batch = &new_batch(&self.schema, arrays, batch.num_rows())?;
         // One pass copies the least, but a filter's error only counts if it comes from a row in the scope.
         self.select(batch, &self.filters, self.outputs).or_else(|_| {
             let own = self.select(batch, &self.filters[..self.scope_filters], self.columns.len())?;

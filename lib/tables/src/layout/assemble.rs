@@ -45,7 +45,7 @@ impl Layout {
     /// The file's column with the stored values or the residual, unless the column cannot have a value there.
     fn base(&self, column: &Column) -> Option<usize> {
         match column {
-            Column::Stored(index) => self.stored[*index],
+            Column::Stored(index) | Column::Frame(index, _) => self.stored[*index],
             Column::Attribute(index, key) => {
                 let known = self.residual_keys.get(self.table.stored.field(*index).name());
                 self.stored[*index].filter(|_| known.is_none_or(|keys| keys.contains(&**key)))
@@ -71,17 +71,22 @@ impl Layout {
         input: impl Fn(usize) -> &'a ArrayRef,
     ) -> Result<ArrayRef> {
         let (promoted, base) = (self.promoted_for(column), self.base(column).map(&input));
-        if let (Column::Stored(index), Some(numbers)) = (column, base)
-            && self.holds_symbols(*index)
-        {
+        if let Some(numbers) = base.filter(|_| self.holds_symbols(column.index())) {
             let unloaded =
                 || ArrowError::InvalidArgumentError("the block's stacks are not loaded".to_owned());
             return match (&self.lists, numbers.as_primitive_opt::<Int32Type>(), numbers.as_dictionary_opt()) {
                 (Lists::Trees(trees, gives_trees), Some(numbers), _) => {
-                    let (_, tree) = trees.iter().find(|(own, _)| own == index).ok_or_else(unloaded)?;
-                    if *gives_trees { tree.column(numbers.clone()) } else { symbols::of_tree(numbers, tree) }
+                    let (_, tree) =
+                        trees.iter().find(|(own, _)| *own == column.index()).ok_or_else(unloaded)?;
+                    match column {
+                        Column::Frame(_, frame) => symbols::frames_of_tree(numbers, tree, frame),
+                        _ if *gives_trees => tree.column(numbers.clone()),
+                        _ => symbols::of_tree(numbers, tree),
+                    }
                 }
-                (Lists::Symbols(symbols), _, Some(texts)) => symbols::of_texts(texts, symbols),
+                (Lists::Symbols(symbols), _, Some(texts)) => {
+                    column.of_stored(&symbols::of_texts(texts, symbols)?)
+                }
                 _ => Err(unloaded()),
             };
         }

@@ -9,7 +9,7 @@ use arrow_buffer::OffsetBuffer;
 use arrow_schema::ArrowError;
 use hashbrown::HashMap;
 
-use crate::{Dictionary, Result, Stacks, StacksBuilder, symbol_lists, symbols_array};
+use crate::{Dictionary, Frame, Result, Stacks, StacksBuilder, symbol_lists, symbols_array};
 
 /// The symbols of a block that is being written.
 #[derive(Clone, Debug, Default)]
@@ -96,6 +96,18 @@ pub(super) fn of_tree(numbers: &Int32Array, stacks: &Stacks) -> Result<ArrayRef>
     })
 }
 
+/// One frame of each list of [`of_tree`].
+pub(super) fn frames_of_tree(numbers: &Int32Array, stacks: &Stacks, frame: &Frame) -> Result<ArrayRef> {
+    if numbers.values().iter().any(|&stack| stack as usize >= stacks.count()) {
+        return Err(unknown());
+    }
+    frame.of_tree(numbers.values(), stacks)
+}
+
+fn unknown() -> ArrowError {
+    ArrowError::ParseError("unknown stack or symbol".to_owned())
+}
+
 /// The inverse of [`NewSymbols::encode`].
 pub(super) fn of_texts(column: &Dictionary, symbols: &StringArray) -> Result<ArrayRef> {
     let texts: &StringArray = column.values().as_string();
@@ -113,7 +125,6 @@ fn lists(
     symbols: &StringArray,
     push: impl Fn(usize, &mut Vec<i32>) -> Option<()>,
 ) -> Result<ArrayRef> {
-    let unknown = || ArrowError::ParseError("unknown stack or symbol".to_owned());
     let (mut keys, mut lengths) = (Vec::<i32>::new(), Vec::with_capacity(entries.len()));
     let (mut key_of, mut used) = (vec![-1; symbols.len()], Vec::new());
     let mut decoded: HashMap<i32, std::ops::Range<usize>> = HashMap::new();

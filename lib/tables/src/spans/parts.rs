@@ -175,7 +175,7 @@ fn merge(column: &Column, values: &ArrayRef, groups: &[Group]) -> Result<ArrayRe
                 }
             }
         }
-        Column::Stored(_) => best(values, groups, |_, row| values.is_valid(row)),
+        Column::Stored(_) | Column::Frame(..) => best(values, groups, |_, row| values.is_valid(row)),
     }
 }
 

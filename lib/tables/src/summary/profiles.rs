@@ -53,10 +53,10 @@ impl ProfileSums {
 }
 
 pub(super) fn covers(scan: &SummaryScan) -> bool {
-    let is_key = |(Column::Stored(index) | Column::Attribute(index, _)): &Column| KEYS.contains(index);
+    let is_key = |column: &Column| KEYS.contains(&column.index());
     let is_known =
         |column: &Column| is_key(column) || scan.detail == Detail::Sums && *column == Column::Stored(VALUE);
-    matches!(scan.detail, Detail::Distinct | Detail::Sums)
+    matches!(scan.detail, Detail::Distinct | Detail::Keys | Detail::Sums)
         && scan.columns.iter().all(is_known)
         && scan.tested().all(is_key)
 }

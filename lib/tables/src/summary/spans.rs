@@ -195,11 +195,17 @@ fn is_of_service(column: &Column) -> bool {
     match column {
         Column::Stored(index) => SERVICE_COLUMNS.contains(index),
         Column::Attribute(index, key) => *index == RESOURCE && SERVICE_KEYS.contains(&&**key),
+        Column::Frame(..) => false,
     }
 }
 
 fn is_of_operation(column: &Column) -> bool {
     matches!(column, Column::Stored(NAME | KIND))
+}
+
+/// Whether it is a column of spans that [`keys_row`] can build.
+pub fn has_keys(column: &Column) -> bool {
+    matches!(column, Column::Stored(index) if KEY_COLUMNS.contains(index))
 }
 
 pub(super) fn covers(scan: &SummaryScan) -> bool {
@@ -209,11 +215,7 @@ pub(super) fn covers(scan: &SummaryScan) -> bool {
             let outputs = scan.columns.iter().filter(|column| !scan.absent.contains(column));
             outputs.chain(tested).all(|column| is_of_service(column) || is_of_operation(column))
         }
-        Detail::Keys => {
-            let has_keys =
-                |column: &Column| matches!(column, Column::Stored(index) if KEY_COLUMNS.contains(index));
-            scan.columns.iter().all(has_keys) && tested.all(is_of_service)
-        }
+        Detail::Keys => scan.columns.iter().all(has_keys) && tested.all(is_of_service),
         _ => false,
     }
 }
@@ -255,22 +257,29 @@ pub(super) fn read(scan: &SummaryScan, summary: &RecordBatch) -> Result<Option<R
     arrays[schema.index_of(table().spec.time)?] =
         Arc::new(TimestampNanosecondArray::from(times).with_data_type(time_type()));
     let entries = scan.passing(&RecordBatch::try_new(schema, arrays)?, &bounds)?;
-    if scan.detail == Detail::Keys { keys_row(scan, &entries) } else { scan.project(&entries) }.map(Some)
-}
-
-/// One row whose attributes have the keys of all entries.
-fn keys_row(scan: &SummaryScan, entries: &RecordBatch) -> Result<RecordBatch> {
-    let (listed, keys) = (listed(entries)?, scan.column(entries, &Column::Stored(NAME))?);
+    if scan.detail != Detail::Keys {
+        return scan.project(&entries).map(Some);
+    }
+    let (listed, keys) = (listed(&entries)?, scan.column(&entries, &Column::Stored(NAME))?);
     let keys = keys.as_dictionary::<Int32Type>();
     let texts: &StringArray = keys.values().as_string();
+    let keys_of = |index: usize| {
+        let mut is_new = vec![true; texts.len()];
+        let own = listed.iter().zip(keys.keys_iter()).filter(|(listed, _)| **listed as usize == index);
+        own.filter_map(|(_, key)| key.filter(|&key| std::mem::take(&mut is_new[key])))
+            .map(|key| texts.value(key))
+            .collect()
+    };
+    keys_row(&scan.columns, keys_of).map(Some)
+}
+
+/// One row of some columns of spans, each of which has the keys that `keys_of` gives for its index.
+pub fn keys_row<'a>(columns: &[Column], keys_of: impl Fn(usize) -> Vec<&'a str>) -> Result<RecordBatch> {
     let column = |column: &Column| -> Result<ArrayRef> {
-        let (Column::Stored(index) | Column::Attribute(index, _)) = *column;
-        let (mut set, mut is_new) = (Vec::new(), vec![true; texts.len()]);
-        for (_, key) in listed.iter().zip(keys.keys_iter()).filter(|(listed, _)| **listed as usize == index) {
-            if let Some(key) = key.filter(|&key| std::mem::take(&mut is_new[key])) {
-                attributes::push(&mut set, texts.value(key).as_bytes(), Value::Bool(true));
-            }
-        }
+        let (index, mut set) = (column.index(), Vec::new());
+        keys_of(index)
+            .into_iter()
+            .for_each(|key| attributes::push(&mut set, key.as_bytes(), Value::Bool(true)));
         let set: ArrayRef = Arc::new(BinaryArray::from_iter_values([set]));
         Ok(match table().stored.field(index).data_type() {
             DataType::List(item) if let DataType::Struct(fields) = item.data_type() => {
@@ -287,9 +296,5 @@ fn keys_row(scan: &SummaryScan, entries: &RecordBatch) -> Result<RecordBatch> {
             _ => Arc::new(Dictionary::try_new(vec![0].into(), set)?),
         })
     };
-    new_batch(
-        &Column::schema(table(), &scan.columns),
-        scan.columns.iter().map(column).collect::<Result<_>>()?,
-        1,
-    )
+    new_batch(&Column::schema(table(), columns), columns.iter().map(column).collect::<Result<_>>()?, 1)
 }

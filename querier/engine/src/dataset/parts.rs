@@ -307,6 +307,14 @@ impl SelectParts {
         self.parts.len()
     }
 
+    /// The series of part `i < len`, as they are stored. One comes once for each source that has it.
+    pub(crate) fn labels(&self, i: usize) -> impl Iterator<Item = &Labels> {
+        self.sources
+            .iter()
+            .zip(&self.parts[i])
+            .flat_map(|(source, series)| series.clone().map(|at| source.labels(at)))
+    }
+
     /// The number of samples read so far.
     pub fn samples_read(&self) -> usize {
         self.samples.load(Relaxed)

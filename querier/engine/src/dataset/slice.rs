@@ -109,6 +109,13 @@ impl Dataset {
         blocks.filter(|b| b.overlaps(start, end)).map(within).sum()
     }
 
+    /// The first and the last time of the blocks that overlap a range, whatever their scope.
+    pub fn block_extent(&self, start: i64, end: i64) -> Option<(i64, i64)> {
+        let blocks =
+            self.tenants.iter().flat_map(|view| &view.manifest.blocks).filter(|b| b.overlaps(start, end));
+        blocks.map(|b| (b.min_t, b.max_t)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+    }
+
     /// The number of samples that follow the manifests, whatever their scope.
     pub async fn head_samples(&self) -> Result<u64, QueryError> {
         let mut samples = 0;

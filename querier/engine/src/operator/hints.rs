@@ -1,12 +1,6 @@
 //! What a scan learns, while its plan runs, about the rows that the joins, sorts and aggregations above it will discard (ADR 41).
 
-use std::{
-    ops::RangeInclusive,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
+use std::{ops::RangeInclusive, sync::Arc};
 
 use arrow_array::RecordBatch;
 use arrow_schema::{DataType, Schema};
@@ -22,6 +16,7 @@ use datafusion::{
     },
 };
 use parking_lot::Mutex;
+use sextant_tables::Detail;
 
 use super::{JoinKeys, KeySet};
 
@@ -66,7 +61,7 @@ pub(crate) enum Hint {
 #[derive(Clone, Default)]
 pub(crate) struct Hints {
     of_columns: Arc<Mutex<Vec<(Target, Hint)>>>,
-    is_distinct: Arc<AtomicBool>,
+    detail: Arc<Mutex<Detail>>,
 }
 
 impl Hints {
@@ -74,13 +69,13 @@ impl Hints {
         self.of_columns.lock().push((target, hint));
     }
 
-    pub fn set_distinct(&self) {
-        self.is_distinct.store(true, Relaxed);
+    pub fn set_detail(&self, detail: Detail) {
+        *self.detail.lock() = detail;
     }
 
-    /// Whether the result is the same however often each row comes.
-    pub fn is_distinct(&self) -> bool {
-        self.is_distinct.load(Relaxed)
+    /// What the result depends on: all rows, the distinct ones, or only the keys of their maps.
+    pub fn detail(&self) -> Detail {
+        *self.detail.lock()
     }
 
     /// The only strings that some targets may have, from the joins that have read their other input by now.
@@ -109,7 +104,7 @@ impl Hints {
     }
 }
 
-/// The dynamic filter of `ORDER BY … LIMIT`, for a first sort key of integers or nanoseconds without NULLs.
+/// The dynamic filter of `ORDER BY … LIMIT`, for a first sort key of integers or times without NULLs.
 #[derive(Clone)]
 pub(crate) struct SortBound {
     pub key: PhysicalSortExpr,
@@ -126,7 +121,9 @@ impl SortBound {
             if let Some(test) =
                 expr.downcast_ref::<BinaryExpr>().filter(|test| test.left().eq(&self.key.expr))
                 && let Some(
-                    &(ScalarValue::Int64(Some(last)) | ScalarValue::TimestampNanosecond(Some(last), _)),
+                    &(ScalarValue::Int64(Some(last))
+                    | ScalarValue::TimestampNanosecond(Some(last), _)
+                    | ScalarValue::TimestampMillisecond(Some(last), _)),
                 ) = test.right().downcast_ref::<Literal>().map(Literal::value)
             {
                 match (test.op(), self.key.options.descending) {

@@ -229,6 +229,15 @@ impl ScalarUDFImpl for Bounded {
         self.function.inner().conditional_arguments(arguments)
     }
 
+    fn placement(&self, arguments: &[ExpressionPlacement]) -> ExpressionPlacement {
+        use ExpressionPlacement::*;
+        match (self.name(), arguments) {
+            // A scan can read one frame of each stack.
+            ("array_element", [Column, Literal]) => MoveTowardsLeafNodes,
+            _ => self.function.inner().placement(arguments),
+        }
+    }
+
     delegate! {
         fn name() -> &str;
         fn aliases() -> &[String];
@@ -246,6 +255,5 @@ impl ScalarUDFImpl for Bounded {
         fn coerce_types(types: &[DataType]) -> Result<Vec<DataType>>;
         fn struct_field_mapping(constants: &[Option<ScalarValue>]) -> Option<StructFieldMapping>;
         fn documentation() -> Option<&Documentation>;
-        fn placement(arguments: &[ExpressionPlacement]) -> ExpressionPlacement;
     }
 }

@@ -23,10 +23,11 @@ use datafusion::{
     },
 };
 use sextant_promql_eval::QueryMemory;
+use sextant_tables::Detail;
 
 use self::{
     leaders::{Leaders, Ranking},
-    route::{Sides, is_deterministic, keeps_rows, send, send_distinct},
+    route::{Sides, is_deterministic, keeps_rows, send, send_detail},
 };
 use crate::operator::{Hint, JoinKeys, SortBound, Target};
 
@@ -93,7 +94,7 @@ pub(crate) fn connect(plan: &Plan, memory: &QueryMemory) -> Option<Tap> {
             .all(|call| call.is_distinct() || ["min", "max", "approx_distinct"].contains(&call.fun().name()))
             && is_deterministic(plan)
         {
-            send_distinct(aggregate.input());
+            send_detail(aggregate.input(), Detail::Distinct);
         }
         return None;
     }

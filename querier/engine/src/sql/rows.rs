@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use arrow_array::{
     ArrayRef, BooleanArray, DictionaryArray, Float64Array, Int32Array, ListArray, MapArray, RecordBatch,
-    RecordBatchOptions, StringArray, StructArray, TimestampMillisecondArray, builder::StringBuilder,
+    RecordBatchOptions, StringArray, StructArray, TimestampMillisecondArray,
+    builder::{Int32Builder, StringBuilder},
     cast::AsArray,
 };
 use arrow_buffer::{NullBuffer, OffsetBuffer};
@@ -55,35 +56,87 @@ impl Iterator for SampleBatches {
     fn next(&mut self) -> Option<Self::Item> {
         let (set, (i, float, histogram)) = (&*self.set, &mut self.at);
         let has_labels = self.columns.contains(&Column::Labels);
-        let (mut series, mut counts, mut rows, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
-        while *i < set.len() && rows.len() < self.rows_max && bytes < self.bytes_max {
+        let (mut rows, mut bytes) = (Rows::default(), 0);
+        while *i < set.len() && rows.t.len() < self.rows_max && bytes < self.bytes_max {
             let ((t, v), starts, histograms) = (set.floats(*i), set.starts(*i), set.histograms(*i));
             let row_bytes =
                 8 * self.columns.len() + if has_labels { 2 * set.labels[*i].as_bytes().len() } else { 0 };
-            let before = rows.len();
-            while rows.len() < self.rows_max && bytes < self.bytes_max {
-                match (t.get(*float), histograms.get(*histogram)) {
-                    (Some(&t), next) if next.is_none_or(|h| t <= h.t) => {
-                        let start = starts.get(*float).copied().unwrap_or(NO_START);
-                        rows.push(RowRef { t, start, v: Some(v[*float]), h: None });
-                        *float += 1;
-                    }
-                    (_, Some(h)) => {
-                        rows.push(RowRef { t: h.t, start: h.start, v: None, h: Some(h) });
-                        bytes += 24 * (h.h.positive_buckets.len() + h.h.negative_buckets.len());
-                        *histogram += 1;
-                    }
-                    _ => break,
+            let before = rows.t.len();
+            while rows.t.len() < self.rows_max && bytes < self.bytes_max {
+                let next = histograms.get(*histogram);
+                let floats = next.map_or(t.len() - *float, |h| t[*float..].partition_point(|&t| t <= h.t));
+                if floats > 0 {
+                    let room = (self.rows_max - rows.t.len())
+                        .min((self.bytes_max - bytes).div_ceil(row_bytes.max(1)));
+                    let run = *float..*float + floats.min(room);
+                    (*float, bytes) = (run.end, bytes + run.len() * row_bytes);
+                    rows.add(&t[run.clone()], &v[run.clone()], starts.get(run).unwrap_or_default());
+                } else if let Some(h) = next {
+                    rows.histograms.push((rows.t.len(), h));
+                    rows.add(&[h.t], &[0.0], &[h.start]);
+                    bytes += row_bytes + 24 * (h.h.positive_buckets.len() + h.h.negative_buckets.len());
+                    *histogram += 1;
+                } else {
+                    break;
                 }
-                bytes += row_bytes;
             }
-            series.push(*i);
-            counts.push(rows.len() - before);
+            rows.series.push(*i);
+            rows.counts.push(rows.t.len() - before);
             if (*float, *histogram) == (t.len(), histograms.len()) {
                 (*i, *float, *histogram) = (*i + 1, 0, 0);
             }
         }
-        (!rows.is_empty()).then(|| sample_batch(set, &series, &counts, &rows, &self.columns, &self.schema))
+        let columns = self.columns.iter().map(|column| rows.column(set, column));
+        (!rows.t.is_empty()).then(|| batch(&self.schema, columns.collect::<Result<_, _>>()?, rows.t.len()))
+    }
+}
+
+/// The samples of one batch.
+#[derive(Default)]
+struct Rows<'a> {
+    series: Vec<usize>,
+    /// The rows of each.
+    counts: Vec<usize>,
+    t: Vec<i64>,
+    v: Vec<f64>,
+    /// The rows after its end have none.
+    starts: Vec<i64>,
+    /// Each with its row.
+    histograms: Vec<(usize, &'a HistogramSample)>,
+}
+
+impl Rows<'_> {
+    fn add(&mut self, t: &[i64], v: &[f64], starts: &[i64]) {
+        if !starts.is_empty() {
+            self.starts.resize(self.t.len(), NO_START);
+            self.starts.extend_from_slice(starts);
+        }
+        self.t.extend_from_slice(t);
+        self.v.extend_from_slice(v);
+    }
+
+    fn column(&self, set: &SeriesSet, column: &Column) -> Result<ArrayRef, QueryError> {
+        let histograms = || {
+            let mut all = vec![None; self.t.len()];
+            self.histograms.iter().for_each(|&(row, h)| all[row] = Some(h));
+            all
+        };
+        Ok(match column {
+            Column::Time => time_array(self.t.iter().copied()),
+            Column::Value => {
+                let nulls =
+                    (!self.histograms.is_empty()).then(|| histograms().iter().map(Option::is_none).collect());
+                Arc::new(Float64Array::new(self.v.clone().into(), nulls))
+            }
+            Column::StartTime => {
+                let start = |row: usize| self.starts.get(row).copied().filter(|&start| start != NO_START);
+                Arc::new(
+                    TimestampMillisecondArray::from_iter((0..self.t.len()).map(start)).with_timezone("UTC"),
+                )
+            }
+            Column::Histogram => histogram_array(&histograms()),
+            other => series_column(set, other, &self.series, &self.counts)?,
+        })
     }
 }
 
@@ -95,44 +148,11 @@ pub fn compacted(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     RecordBatch::try_new_with_options(batch.schema(), batch.columns().iter().map(compact).collect(), &options)
 }
 
-fn sample_batch(
-    set: &SeriesSet,
-    series: &[usize],
-    counts: &[usize],
-    merged: &[RowRef<'_>],
-    columns: &[Column],
-    schema: &SchemaRef,
-) -> Result<RecordBatch, QueryError> {
-    let start_time = |r: &RowRef<'_>| Some(r.start).filter(|&s| s != NO_START);
-    let arrays = columns
-        .iter()
-        .map(|c| -> Result<ArrayRef, QueryError> {
-            Ok(match c {
-                Column::Time => time_array(merged.iter().map(|r| r.t)),
-                Column::Value => Arc::new(Float64Array::from_iter(merged.iter().map(|r| r.v))),
-                Column::StartTime => Arc::new(
-                    TimestampMillisecondArray::from_iter(merged.iter().map(start_time)).with_timezone("UTC"),
-                ),
-                Column::Histogram => histogram_array(merged),
-                other => series_column(set, other, series, counts)?,
-            })
-        })
-        .collect::<Result<Vec<_>, _>>()?;
-    batch(schema, arrays, merged.len())
-}
-
 /// Builds a batch, which may have no columns.
 pub fn batch(schema: &SchemaRef, arrays: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch, QueryError> {
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     RecordBatch::try_new_with_options(schema.clone(), arrays, &options)
         .map_err(|e| QueryError::Internal(e.to_string()))
-}
-
-struct RowRef<'a> {
-    t: i64,
-    start: i64,
-    v: Option<f64>,
-    h: Option<&'a HistogramSample>,
 }
 
 /// A column of times.
@@ -158,7 +178,7 @@ pub fn series_column(
 fn label_array(set: &SeriesSet, name: &str, series: &[usize], counts: &[usize]) -> ArrayRef {
     let mut index = std::collections::HashMap::<&str, i32>::new();
     let mut values: Vec<&str> = Vec::new();
-    let mut keys = Vec::with_capacity(counts.iter().sum());
+    let mut keys = Int32Builder::with_capacity(counts.iter().sum());
     for (&i, &n) in series.iter().zip(counts) {
         let key = set.labels[i].get(name).map(|v| {
             *index.entry(v).or_insert_with(|| {
@@ -166,9 +186,12 @@ fn label_array(set: &SeriesSet, name: &str, series: &[usize], counts: &[usize]) 
                 values.len() as i32 - 1
             })
         });
-        keys.extend(std::iter::repeat_n(key, n));
+        match key {
+            Some(key) => keys.append_value_n(key, n),
+            None => keys.append_nulls(n),
+        }
     }
-    Arc::new(DictionaryArray::new(Int32Array::from(keys), Arc::new(StringArray::from(values))))
+    Arc::new(DictionaryArray::new(keys.finish(), Arc::new(StringArray::from(values))))
 }
 
 fn labels_map(set: &SeriesSet, series: &[usize], counts: &[usize]) -> Result<ArrayRef, QueryError> {
@@ -193,13 +216,13 @@ fn labels_map(set: &SeriesSet, series: &[usize], counts: &[usize]) -> Result<Arr
     Ok(Arc::new(map))
 }
 
-fn histogram_array(rows: &[RowRef<'_>]) -> ArrayRef {
+fn histogram_array(rows: &[Option<&HistogramSample>]) -> ArrayRef {
     let of = |f: fn(&HistogramSample) -> f64| -> ArrayRef {
-        Arc::new(Float64Array::from_iter_values(rows.iter().map(|r| r.h.map_or(0.0, f))))
+        Arc::new(Float64Array::from_iter_values(rows.iter().map(|r| r.map_or(0.0, f))))
     };
     let (mut lower, mut upper, mut count, mut offsets) = (Vec::new(), Vec::new(), Vec::new(), vec![0i32]);
     for row in rows {
-        if let Some(h) = row.h {
+        if let Some(h) = row {
             for b in h.h.all_buckets() {
                 lower.push(b.lower);
                 upper.push(b.upper);
@@ -219,8 +242,8 @@ fn histogram_array(rows: &[RowRef<'_>]) -> ArrayRef {
     );
     let bucket = Arc::new(Field::new("item", DataType::Struct(bucket_fields()), false));
     let buckets = ListArray::new(bucket, OffsetBuffer::new(offsets.into()), Arc::new(buckets), None);
-    let schema = Int32Array::from_iter_values(rows.iter().map(|r| r.h.map_or(0, |h| h.h.schema)));
-    let present = BooleanArray::from_iter(rows.iter().map(|r| Some(r.h.is_some())));
+    let schema = Int32Array::from_iter_values(rows.iter().map(|r| r.map_or(0, |h| h.h.schema)));
+    let present = BooleanArray::from_iter(rows.iter().map(|r| Some(r.is_some())));
     Arc::new(StructArray::new(
         histogram_fields(),
         vec![

@@ -117,13 +117,16 @@ pub fn histogram_fields() -> Fields {
 impl TableKind {
     /// Whether indexes have all that a scan of these columns needs. They cannot tell whether a series has any row of `samples`.
     pub(super) fn is_listing<'a>(self, columns: impl IntoIterator<Item = &'a Column>) -> bool {
-        use Column::*;
-        let is_of_labels = |column| matches!(column, &(Name | Labels | Label(_) | Type | Unit | Help));
-        self == Self::Metrics && columns.into_iter().all(is_of_labels)
+        self == Self::Metrics && columns.into_iter().all(Column::is_of_series)
     }
 }
 
 impl Column {
+    /// Whether it does not depend on samples.
+    pub(super) fn is_of_series(&self) -> bool {
+        matches!(self, Self::Name | Self::Labels | Self::Label(_) | Self::Type | Self::Unit | Self::Help)
+    }
+
     fn data_type(&self) -> DataType {
         match self {
             Self::Name | Self::Type | Self::Unit | Self::Help | Self::Label(_) => label_type(),

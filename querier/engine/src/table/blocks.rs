@@ -177,12 +177,10 @@ impl Running {
             }
             return Ok(steps);
         }
-        let scan = Arc::new(PageScan::new(
-            self.scan.columns.clone(),
-            self.filters.clone(),
-            selection,
-            self.batch_bytes(),
-        ));
+        let scan = Arc::new(
+            PageScan::new(self.scan.columns.clone(), self.filters.clone(), selection, self.batch_bytes())
+                .with_detail(self.detail),
+        );
         // The Parquet scan of the other steps charges its pages itself.
         let block = Arc::new(Arc::unwrap_or_clone(block).charged_to(&reads(&self.memory)));
         for read in block.page_reads(&pages)? {
@@ -260,6 +258,7 @@ impl Running {
     }
 
     fn start(self: Arc<Self>, step: Step) -> Batches {
+        let has_predicates = !self.scan.predicates.is_empty();
         let batches = match step {
             Step::Summary(block, group, scan, rows) => {
                 let read = async move {
@@ -292,8 +291,11 @@ impl Running {
                     .boxed()
             }
         };
-        // A cached step without matches would never give a query the chance to be cancelled.
-        tokio::task::consume_budget().map(|()| batches).flatten_stream().boxed()
+        // A cached step without matches would never give a query the chance to be cancelled. A predicate may take long.
+        let pause = async move {
+            if has_predicates { tokio::task::yield_now().await } else { tokio::task::consume_budget().await }
+        };
+        pause.map(|()| batches).flatten_stream().boxed()
     }
 }
 

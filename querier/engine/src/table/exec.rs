@@ -240,7 +240,7 @@ impl ExecutionPlan for TableScanExec {
         &self,
         projection: &ProjectionExec,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-        pushdown::attribute_lookups(&self.scan, projection)
+        pushdown::lookups(&self.scan, projection)
     }
 
     fn statistics_from_inputs(

@@ -72,7 +72,7 @@ impl Scan {
         };
         let mut on_time =
             self.predicates.iter().filter(|test| test.columns.contains(&Column::Stored(self.table.time)));
-        if hints.is_distinct() && on_time.all(is_bound) { Detail::Distinct } else { Detail::Rows }
+        if on_time.all(is_bound) { hints.detail() } else { Detail::Rows }
     }
 
     pub(super) fn bound(&self, hints: &Hints) -> Option<Bound> {

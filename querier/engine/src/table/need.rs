@@ -128,6 +128,7 @@ impl Need {
         let number = text.parse::<f64>().ok();
         match column {
             Column::Stored(index) => Self::Text(*index, text.to_owned()),
+            Column::Frame(..) => Self::NOTHING,
             // An array has only the terms of its elements, and NaN has many forms.
             Column::Attribute(index, key) if text.starts_with('[') || number.is_some_and(f64::is_nan) => {
                 Self::Term(Term::key(*index, key))

@@ -112,7 +112,7 @@ impl TableProvider for Provider {
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
         let support = |filter: &&Expr| match filter.any_column_refs()
-            && (!self.is_sql || pushdown::is_simple(self.data.table, filter))
+            && (!self.is_sql || pushdown::is_simple(self.data.table, filter, self.data.is_scoped()))
         {
             true => TableProviderFilterPushDown::Exact,
             false if pushdown::precondition(self.data.table, filter).is_some() => {

@@ -1,4 +1,4 @@
-//! What a scan takes over from a SQL plan: attribute lookups, simple filters, time bounds and lookup keys.
+//! What a scan takes over from a SQL plan: lookups of attributes and frames, simple filters, time bounds and lookup keys.
 
 use std::sync::Arc;
 
@@ -12,34 +12,53 @@ use datafusion::{
     physical_expr::{PhysicalExpr, ScalarFunctionExpr, expressions},
     physical_plan::{ExecutionPlan, projection::ProjectionExec},
 };
-use sextant_tables::{Column, Keys, Selection, Table, sql_type};
+use sextant_tables::{Column, Frame, Keys, Selection, Table, sql_type, symbols_type};
 
 use super::{Scan, TableScanExec, audit::is_looked_up};
 
-const LOOKUP: &str = "get_field";
+/// A scan tests only short patterns. It compiles them again for each page, and a long `LIKE` pattern may not compile.
+const PATTERN_BYTES_MAX: usize = 256;
 
-fn attribute(table: Table, column: &str, key: &ScalarValue) -> Option<Column> {
-    Column::parse(table, &format!("{column}.{}", key.try_as_str()??))
+/// The part of a column that a function with a constant argument returns, or tests for.
+fn part(table: Table, function: &str, column: &str, argument: &ScalarValue) -> Option<Column> {
+    let whole @ Column::Stored(index) = Column::parse(table, column)? else { return None };
+    let frame = match (function, argument) {
+        ("get_field", key) if whole.is_attributes(table) => {
+            return Some(Column::Attribute(index, key.try_as_str()??.into()));
+        }
+        ("array_element", ScalarValue::Int64(Some(position))) => Frame::At(*position),
+        ("array_has", name) => Frame::Named(name.try_as_str()??.into()),
+        _ => return None,
+    };
+    (*whole.field(table).data_type() == symbols_type()).then_some(Column::Frame(index, frame))
+}
+
+fn is_test(part: &Column) -> bool {
+    matches!(part, Column::Frame(_, Frame::Named(_)))
 }
 
 fn lookup(table: Table, expr: &Expr) -> Option<Column> {
     let Expr::ScalarFunction(call) = expr else { return None };
-    let (LOOKUP, [Expr::Column(column), Expr::Literal(key, _)]) = (call.name(), &call.args[..]) else {
-        return None;
-    };
-    attribute(table, &column.name, key)
+    let [Expr::Column(column), Expr::Literal(argument, _)] = &call.args[..] else { return None };
+    part(table, call.name(), &column.name, argument)
 }
 
-/// Whether a filter only compares columns and attributes. Others stay above the scan, where their memory and time are guarded.
-pub(super) fn is_simple(table: Table, filter: &Expr) -> bool {
+/// Whether a filter only compares or matches columns and their parts. Others stay above the scan, where their memory and time are guarded.
+///
+/// Scans also test the values of rows outside the scope. A regular expression could reveal them, by failing or by its time.
+pub(super) fn is_simple(table: Table, filter: &Expr, is_scoped: bool) -> bool {
+    use Operator::*;
+    let is_short = |pattern: &Expr| {
+        pattern
+            .as_literal()
+            .and_then(|text| text.try_as_str()?)
+            .is_some_and(|text| text.len() <= PATTERN_BYTES_MAX)
+    };
     let mut is_simple = true;
     let _ = filter.apply(|expr| {
         is_simple &= match expr {
             _ if lookup(table, expr).is_some() => return Ok(TreeNodeRecursion::Jump),
-            Expr::BinaryExpr(BinaryExpr { op, .. }) => {
-                use Operator::*;
-                matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq | And | Or)
-            }
+            Expr::BinaryExpr(BinaryExpr { op: Eq | NotEq | Lt | LtEq | Gt | GtEq | And | Or, .. }) => true,
             Expr::Column(column) => Column::parse(table, &column.name)
                 .is_some_and(|column| !sql_type(table, &column).is_nested() && !is_looked_up(table, &column)),
             // The second cast can fail and quote its input, and scans also test the values of rows outside the scope.
@@ -60,6 +79,14 @@ pub(super) fn is_simple(table: Table, filter: &Expr) -> bool {
             }
             // A cast from text can fail, which a filter before it may be there to prevent.
             Expr::Cast(cast) => matches!(cast.field.data_type(), DataType::Utf8 | DataType::Utf8View),
+            Expr::Like(like) => {
+                is_short(&like.pattern) && like.escape_char.is_none_or(|escape| escape == '\\')
+            }
+            Expr::BinaryExpr(BinaryExpr {
+                op: RegexMatch | RegexIMatch | RegexNotMatch | RegexNotIMatch,
+                right,
+                ..
+            }) => !is_scoped && is_short(right),
             _ => false,
         };
         Ok(if is_simple { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
@@ -77,7 +104,7 @@ pub(super) fn precondition(table: Table, filter: &Expr) -> Option<Expr> {
     (field.data_type().is_numeric() && lookup(table, expr).is_some()).then(|| expr.clone().is_not_null())
 }
 
-/// Replaces attribute lookups by columns. Returns the filter with the columns that it reads.
+/// Replaces lookups by columns. Returns the filter with the columns that it reads.
 pub(super) fn with_columns(table: Table, filter: Expr) -> Result<(Expr, Vec<Column>)> {
     let mut columns = Vec::new();
     let rewritten = filter.transform_down(|expr| {
@@ -87,12 +114,13 @@ pub(super) fn with_columns(table: Table, filter: Expr) -> Result<(Expr, Vec<Colu
         };
         let Some(column) = column else { return Ok(Transformed::no(expr)) };
         let named = Expr::Column(common::Column::new_unqualified(column.name(table)));
+        let read = match is_lookup {
+            true if is_test(&column) => named.is_not_null(),
+            true => cast(named, DataType::Utf8),
+            false => named,
+        };
         columns.extend((!columns.contains(&column)).then_some(column));
-        Ok(Transformed::new(
-            if is_lookup { cast(named, DataType::Utf8) } else { named },
-            true,
-            TreeNodeRecursion::Jump,
-        ))
+        Ok(Transformed::new(read, true, TreeNodeRecursion::Jump))
     })?;
     Ok((rewritten.data, columns))
 }
@@ -151,16 +179,14 @@ pub(crate) fn equal_to<'a>(filter: &'a Expr, is_column: &dyn Fn(&Expr) -> bool) 
     }
 }
 
-/// Makes the scan under a projection read single attributes instead of whole maps.
-pub(super) fn attribute_lookups(
-    scan: &Scan,
-    projection: &ProjectionExec,
-) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+/// Makes the scan under a projection read single attributes and frames instead of whole maps and stacks.
+pub(super) fn lookups(scan: &Scan, projection: &ProjectionExec) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let lookup = |expr: &Arc<dyn PhysicalExpr>| {
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
-        let (LOOKUP, [column, key]) = (call.name(), call.args()) else { return None };
+        let [column, argument] = call.args() else { return None };
         let column = scan.columns.get(column.downcast_ref::<expressions::Column>()?.index())?;
-        attribute(scan.table, &column.name(scan.table), key.downcast_ref::<expressions::Literal>()?.value())
+        let argument = argument.downcast_ref::<expressions::Literal>()?.value();
+        part(scan.table, call.name(), &column.name(scan.table), argument).filter(|part| !is_test(part))
     };
     let (mut columns, mut exprs, mut has_lookups) = (Vec::<Column>::new(), Vec::new(), false);
     for output in projection.expr() {

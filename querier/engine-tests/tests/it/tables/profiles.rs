@@ -16,7 +16,10 @@ use sextant_tables::{
 };
 
 use super::Fixture;
-use crate::stack::{Stack, counter, sharing};
+use crate::{
+    shared::sql_of,
+    stack::{Stack, counter, sharing},
+};
 
 const START_NS: i64 = 1_700_000_000_000_000_000;
 const SECOND: i64 = 1_000_000_000;
@@ -154,6 +157,32 @@ impl Fixture {
             }
             assert_eq!(found, Vec::from_iter(expected), "{place}: {query:?}");
         }
+
+        for position in [1i64, 3, -1, -4, 0, 9, i64::MIN + 1] {
+            let mut expected = BTreeMap::<String, i64>::new();
+            for (profile, sample) in profiles.iter().flat_map(|p| p.samples.iter().map(move |s| (p, s))) {
+                let stack = Vec::from_iter(
+                    sample.stack.iter().map(|&frame| &profile.frames[frame as usize].function),
+                );
+                let at = if position < 0 { stack.len() as i64 + position } else { position - 1 };
+                if sample.values[1] != 0
+                    && stack.iter().any(|name| name.starts_with("f2"))
+                    && !stack.iter().any(|name| name.starts_with("f3"))
+                {
+                    let name = stack.get(at as usize).map_or("", |name| name);
+                    *expected.entry(name.to_owned()).or_default() += sample.values[1];
+                }
+            }
+            let statement = format!(
+                r#"SELECT stack[{position}], sum(value) FROM profiles WHERE profile_type = '{CPU}'
+                   AND array_has(stack, 'f2 "é";') AND NOT array_has(stack, 'f3 "é";') GROUP BY 1 ORDER BY 1 NULLS FIRST"#
+            );
+            let expected = String::from_iter(expected.iter().map(|(name, sum)| format!("{name},{sum}\n")));
+            assert_eq!(sql_of(querier, tenants, &statement).await.unwrap(), expected, "{place}: {position}");
+        }
+        let plan =
+            sql_of(querier, tenants, "EXPLAIN SELECT stack[-1], sum(value) FROM profiles GROUP BY 1").await;
+        assert!(plan.as_ref().unwrap().contains("columns=[stack[-1], value]"), "{plan:?}");
 
         let each = Grouping { by: Some(Vec::new()), steps: Steps::EachProfile };
         let each = querier.series(tenants, query(""), each).await.unwrap();

@@ -41,17 +41,24 @@ const FILTERS: [&str; 10] = [
     r#"{ resource.k8s.pod.name = "p1" }"#,
     "{ span.b > 0 }",
 ];
-const STATEMENTS: [&str; 6] = [
+const STATEMENTS: [&str; 12] = [
     "SELECT DISTINCT service_name FROM spans WHERE $range ORDER BY 1",
     "SELECT service_name, name, kind FROM spans WHERE $range AND namespace = 'shop' GROUP BY 1, 2, 3 ORDER BY 1, 2, 3",
     "SELECT namespace, count(DISTINCT name), max(upper(service_name)) FROM spans WHERE $range GROUP BY 1 ORDER BY 1",
     "SELECT DISTINCT resource['deployment.environment'] FROM spans WHERE $range ORDER BY 1",
+    "SELECT DISTINCT unnest(map_keys(attributes)) FROM spans WHERE $range ORDER BY 1",
+    "SELECT DISTINCT key FROM (SELECT unnest(map_keys(resource)) AS key FROM spans WHERE $range AND service_name LIKE 'c%') ORDER BY 1",
     // These need the rows.
+    "SELECT DISTINCT name, unnest(map_keys(attributes)) FROM spans WHERE $range ORDER BY 1, 2",
+    "SELECT DISTINCT unnest(map_keys(attributes)) FROM spans WHERE $range AND length(name) = 1 ORDER BY 1",
+    "SELECT DISTINCT unnest(map_keys(attributes)) FROM spans WHERE $range AND kind <> 'server' AND pod = 'p1' ORDER BY 1",
+    "SELECT span_id, attributes, events FROM spans WHERE $range AND pod ~ '1$' AND resource['service.name'] ILIKE '%E%' ORDER BY 1",
     "SELECT service_name, count(*), min(time) FROM spans WHERE $range GROUP BY 1 ORDER BY 1",
     "SELECT DISTINCT service_name, name FROM spans WHERE $range AND extract(second FROM time) < 1 ORDER BY 1, 2",
 ];
 
-/// Few spans have each key or name, so that short ranges lack most. Only the last third has `service.name` as its own attribute.
+/// Few spans have each key or name, so that short ranges lack most. The second third has enough for promoted columns.
+/// Only the last third has `service.name` as its own attribute.
 fn random_span(rng: &mut StdRng, number: u64) -> Span {
     let start = T0 + number as i64 * 100 * MS + rng.random_range(0..20 * SECOND);
     let some = |rng: &mut StdRng, share| {
@@ -76,7 +83,7 @@ fn random_span(rng: &mut StdRng, number: u64) -> Span {
         kind: if rng.random_bool(0.05) { rng.random_range(0..6) } else { 2 },
         start,
         end: start + MS,
-        attributes: some(rng, 0.01),
+        attributes: some(rng, if number / 500 == 1 { 0.1 } else { 0.01 }),
         resource,
         events: vec![Event { time: start, name: "e", attributes: some(rng, 0.005) }; number as usize % 2],
         links: vec![Link { trace: 1, span: 1, attributes: some(rng, 0.005) }; number as usize % 3],
@@ -95,7 +102,7 @@ async fn lists(querier: &Querier, tenant: &ScopedTenant, round: usize, range: &T
     [
         format!("{:?}", querier.tag_names(tenants, SCOPES.to_vec(), filter(), range.clone()).await.unwrap()),
         format!("{:?}", querier.tag_values(tenants, field, filter(), range.clone(), None).await.unwrap()),
-        sql_of(querier, tenants, &STATEMENTS[round % 6].replace("$range", &bounds)).await.unwrap(),
+        sql_of(querier, tenants, &STATEMENTS[round % 12].replace("$range", &bounds)).await.unwrap(),
     ]
 }
 
@@ -164,18 +171,22 @@ async fn a_short_list_reads_little() {
         let config = QuerierConfig { threads: 1, ..QuerierConfig::default() };
         Querier::new(source, LimitsHandle::default(), config).unwrap()
     };
-    let [all, limited, names, services, sql] = [(); 5].map(|()| cold());
+    let [all, limited, names, services, sql, keys, found] = [(); 7].map(|()| cold());
     assert_eq!(all.tag_values(tenants, statement(), None, ALWAYS, None).await.unwrap().len(), 24_000);
     assert!(limited.tag_values(tenants, statement(), None, ALWAYS, Some(100)).await.unwrap().len() >= 100);
-    let found = names.tag_names(tenants, vec![Scope::Span], own(), ALWAYS).await.unwrap();
-    assert_eq!(found[&Scope::Span], ["db.statement"]);
+    let tags = names.tag_names(tenants, vec![Scope::Span], own(), ALWAYS).await.unwrap();
+    assert_eq!(tags[&Scope::Span], ["db.statement"]);
     let service = parse_field("resource.service.name").unwrap();
     assert_eq!(services.tag_values(tenants, service, None, ALWAYS, None).await.unwrap().len(), 20);
     let statement = "SELECT DISTINCT service_name, name FROM spans";
     assert_eq!(sql_of(&sql, tenants, statement).await.unwrap().lines().count(), 20);
+    let statement = "SELECT DISTINCT unnest(map_keys(attributes)) FROM spans";
+    assert_eq!(sql_of(&keys, tenants, statement).await.unwrap(), "db.statement\n");
+    assert_eq!(sql_of(&found, tenants, "SELECT * FROM spans WHERE name LIKE '%other%'").await.unwrap(), "");
     // A cache keeps what was read.
-    let [all, limited, others @ ..] =
-        [all, limited, names, services, sql].map(|querier| querier.cache().snapshot().memory_bytes);
+    let [all, limited, found, others @ ..] = [all, limited, found, names, services, sql, keys]
+        .map(|querier| querier.cache().snapshot().memory_bytes);
+    assert!(found < all / 5, "{all} {found}");
     assert!(limited < all / 2 && others.iter().all(|own| *own < all / 10), "{all} {limited} {others:?}");
 }
 
@@ -214,4 +225,24 @@ print(*sorted(values), sep='\n')"#;
         let output = Command::new("python3").args(["-c", SCRIPT]).arg(folder.path()).output().unwrap();
         assert!(output.stdout == expected[0].as_bytes(), "{}", String::from_utf8_lossy(&output.stderr));
     });
+}
+
+/// Scans test the values of a page together, whoever may see them.
+#[tokio::test]
+async fn a_pattern_that_fails_reveals_nothing_outside_a_scope() {
+    let stack = Stack::start(1).await;
+    let span = |number: u64| {
+        let (name, namespace) = if number == 7 { ("secret", "bank") } else { ("work", "shop") };
+        Span { name, resource: vec![("k8s.namespace.name", text(namespace))], ..wide(number) }
+    };
+    write(&stack, &Vec::from_iter((0..100).map(span))).await;
+    stack.ingester.flush_now().await.unwrap();
+    let tenants = [tenant().with_scope("/shop".parse().unwrap())];
+    for failing in [r"name ~ '\p{L}{999}'", "name LIKE 'w#%' ESCAPE '#'"] {
+        let count = async |guess| {
+            let statement = format!("SELECT count(*) FROM spans WHERE name NOT LIKE '{guess}%' OR {failing}");
+            sql_of(&stack.querier, &tenants, &statement).await
+        };
+        assert_eq!(count("sec").await, count("sea").await, "{failing}");
+    }
 }

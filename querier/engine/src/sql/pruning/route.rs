@@ -3,7 +3,8 @@
 //! Columns are followed by position. DataFusion's own pushdown goes by name, and confuses the `time` of two joined tables.
 
 use datafusion::{
-    common::{JoinSide, JoinType, NullEquality, tree_node::TreeNodeRecursion},
+    common::{JoinSide, JoinType, NullEquality, NullHandling, tree_node::TreeNodeRecursion},
+    physical_expr::{ScalarFunctionExpr, expressions::Column},
     physical_expr_common::physical_expr::is_volatile,
     physical_plan::{
         ExecutionPlan,
@@ -16,11 +17,13 @@ use datafusion::{
         repartition::RepartitionExec,
         sorts::{sort::SortExec, sort_preserving_merge::SortPreservingMergeExec},
         union::UnionExec,
+        unnest::UnnestExec,
     },
 };
 use datafusion_distributed::DistributedLeafExec;
+use sextant_tables::Detail;
 
-use super::Plan;
+use super::{Plan, origin};
 use crate::{
     operator::{Hint, Hints, Target},
     sql::{LogTableScan, SeriesTableExec, asof::AsofJoinExec, unordered::UnorderedExec},
@@ -110,16 +113,32 @@ pub(super) fn is_deterministic(plan: &Plan) -> bool {
     matches!(plan.apply_expressions(search), Ok(TreeNodeRecursion::Continue))
 }
 
-/// Tells the scans below operators that treat each row alone that equal rows count once.
-pub(super) fn send_distinct(plan: &Plan) {
-    let is_per_row = (plan.is::<ProjectionExec>() || plan.is::<FilterExec>()) && plan.fetch().is_none();
+/// Tells the scans below operators that treat each row alone that equal rows count once, or that only the keys of their maps do.
+pub(super) fn send_detail(plan: &Plan, detail: Detail) {
+    let is_per_row = (plan.is::<ProjectionExec>() || plan.is::<FilterExec>() || plan.is::<UnnestExec>())
+        && plan.fetch().is_none();
     if let Some(hints) = hints_of(&**plan) {
-        hints.set_distinct();
+        hints.set_detail(detail);
     } else if let Some(leaf) = plan.downcast_ref::<DistributedLeafExec>() {
-        leaf.variants().iter().chain([leaf.original()]).for_each(send_distinct);
-    } else if plan.is::<UnionExec>() || keeps_rows(&**plan) || is_per_row && is_deterministic(plan) {
-        plan.children().into_iter().for_each(send_distinct);
+        leaf.variants().iter().chain([leaf.original()]).for_each(|input| send_detail(input, detail));
+    } else if plan.is::<UnionExec>() || keeps_rows(&**plan) {
+        plan.children().into_iter().for_each(|input| send_detail(input, detail));
+    } else if let Some(maps) = maps_of_keys(plan) {
+        send_detail(maps, Detail::Keys);
+    } else if is_per_row && is_deterministic(plan) {
+        send_detail(plan.children()[0], Detail::Distinct);
     }
+}
+
+/// The plan with the maps, if an operator's rows are `unnest(map_keys(column))` and nothing else.
+fn maps_of_keys(plan: &Plan) -> Option<&Plan> {
+    let unnest = plan.downcast_ref::<UnnestExec>()?;
+    let projection = origin(unnest.input()).0.downcast_ref::<ProjectionExec>()?;
+    let [only] = projection.expr() else { return None };
+    let call = only.expr.downcast_ref::<ScalarFunctionExpr>()?;
+    let lists_keys = matches!((call.name(), call.args()), ("map_keys", [map]) if map.is::<Column>());
+    (lists_keys && unnest.options().null_handling != NullHandling::PreserveAndExpandEmpty)
+        .then(|| projection.input())
 }
 
 /// The input that a target comes from, and the target there.
