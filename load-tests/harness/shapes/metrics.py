@@ -88,6 +88,8 @@ def churn(end: int) -> Questions:
         f"SELECT namespace, max(value) AS value FROM samples WHERE name = '{memory}' AND $time GROUP BY 1", end, 2 * DAY)
     yield 'pods of a namespace', listing('label/pod/values', end, 2 * DAY, '{namespace="team-0"}') | sql("SELECT DISTINCT pod AS text FROM metrics WHERE namespace = 'team-0'")
     yield 'metric names', listing('label/__name__/values', end, 2 * DAY) | sql('SELECT DISTINCT name AS text FROM metrics')
+    yield 'namespaces of samples', listing('label/namespace/values', end, 2 * DAY) | sql(
+        'SELECT DISTINCT namespace AS text FROM samples WHERE $time AND namespace IS NOT NULL', end, 2 * DAY)
     yield 'label names', listing('labels', end, DAY, '{namespace="team-0"}')
 
 
@@ -108,6 +110,9 @@ def history(end: int) -> Questions:
     yield 'a rack, daily quantiles', promql('quantile_over_time(0.95, node_load1{rack="rack-0"}[1d])', end, 30 * DAY, HOUR)
     yield 'a rack, an objective of 28 days', promql('sum(increase(node_cpu_seconds_total{rack="rack-0"}[28d]))', end, DAY, 300)
     yield 'a rack, weekly means', promql('avg_over_time(node_load1{rack="rack-0"}[7d])', end, 7 * DAY, 600)
+    yield 'the newest samples', promql('sum by (instance) (node_load1{instance=~"node-[01]"})', end) | sql(
+        "SELECT * FROM samples WHERE name = 'node_load1' AND instance IN ('node-0', 'node-1') ORDER BY time DESC LIMIT 2", columns=('instance', VALUE))
+    yield 'racks of samples', listing('label/rack/values', end, 32 * DAY) | sql('SELECT DISTINCT rack AS text FROM samples')
     yield 'instances', listing('label/instance/values', end, 32 * DAY) | sql('SELECT DISTINCT instance AS text FROM metrics')
 
 

@@ -83,8 +83,10 @@ def span_counts(traceql: str, filters: str, rows: str, by: tuple[str, str, str],
                     f'SELECT {by[2]} AS "group", (began - 1) // 60_000_000_000 + 1 AS minute, count(*) AS value FROM {rows} GROUP BY ALL')
 
 
-def tag_names(traceql: str, filters: str, condition: str, end: int) -> Question:
+def tag_names(traceql: str, filters: str, condition: str, end: int, in_sql: str = '') -> Question:
+    """The oracle's `condition` is on attributes and their spans, and `in_sql` is Sextant's."""
     asks = tempo('v2/search/tags', lambda body: [{'key': tag} for scope in body['scopes'] if scope['name'] == 'span' for tag in scope['tags']], end, q=traceql)
+    asks |= sql(f'SELECT DISTINCT unnest(map_keys(attributes)) AS key FROM spans WHERE {in_sql or condition} AND $time', end, HOUR + 1)
     return question(asks | logsql(f'{filters} | field_names | filter name:~"^span_attr:" | fields name', end),
                     f"SELECT DISTINCT key FROM {WITH_ATTRIBUTES} WHERE scope = 'span' AND {condition}")
 
@@ -94,6 +96,18 @@ def tag_values(key: str, end: int, limit: int = 0) -> Question:
     tag, field, rows = (f'span.{key}', f'span_attr:{key}', f"text FROM attributes WHERE key = '{key}'") if key != 'name' else (key, key, 'name AS text FROM spans')
     asks = tempo(f'v2/search/tag/{tag}/values', lambda body: [{'text': one[VALUE]} for one in body.get('tagValues', [])], end, limit=limit)
     return question(asks | logsql(f'"{field}":* | uniq by ("{field}") limit {limit}', end), f'SELECT DISTINCT {rows}', limit or None)
+
+
+def comparison(traceql: str, condition: str, end: int) -> Question:
+    """How many of the failed spans and of the others have each attribute."""
+    def totals(body: Any) -> list[Row]:
+        labelled = ((*series['labels'], series.get(VALUE, 0)) for series in body['series'])
+        return [{'side': side['value']['stringValue'], 'key': name['key'], VALUE: count} for side, name, count in labelled
+                if side['value']['stringValue'].endswith('_total') and name['key'].startswith('span.')]
+
+    return question(tempo('metrics/query', totals, end, q=f'{traceql} | compare({{ status = error }})'), f"""
+        SELECT if(failed, 'selection_total', 'baseline_total') AS side, 'span.' || key AS key, count(*) AS value
+        FROM {WITH_ATTRIBUTES} WHERE scope = 'span' AND {condition} GROUP BY ALL""")
 
 
 def jaeger(path: str, rows: Callable[[Any], list[Row]], **params: object) -> dict[str, Ask]:
@@ -135,6 +149,7 @@ def of_any_spans(end: int) -> Questions:
     yield 'spans by service', span_counts('{}', '{name!=""}', 'spans', by_service, end)
     yield 'roots by service', span_counts('{ nestedSetParent < 0 }', '{name!=""} parent_span_id:""', 'spans WHERE parent = number', by_service, end)
     yield 'descendants', search('{ resource.service.name = "ledger" } >> { status = error }', '', below_ledger, end)
+    yield 'comparison of a service', comparison('{ resource.service.name = "ledger" }', "service = 'ledger'", end)
     yield 'slow traces', search('{ traceDuration > 500ms }', '', 'spans GROUP BY 1 HAVING max(began + duration) - min(began) > 500_000_000', end)
 
 
@@ -163,7 +178,11 @@ def wide(end: int) -> Questions:
                                          having('exception.message', "text LIKE 'deadlock on ab%'"), end)
     yield 'spans by route', span_counts('{ kind = server }', 'kind:=2', having('http.route', 'kind = 2'), ('span.http.route', 'span_attr:http.route', 'text'), end)
     yield 'tag names', tag_names('{}', '*', 'true', end)
-    yield 'tag names of a service', tag_names('{ resource.service.name = "ledger" }', PEER_SERVICE, "service = 'ledger'", end)
+    yield 'tag names of a service', tag_names('{ resource.service.name = "ledger" }', PEER_SERVICE, "service = 'ledger'", end, "service_name = 'ledger'")
+    yield 'tag names of servers', tag_names('{ kind = server }', 'kind:=2', 'kind = 2', end, "kind = 'server'")
+    like = sql(f"SELECT * FROM spans WHERE attributes['url.path'] LIKE '%abcd%' AND $time LIMIT {SEARCH_LIMIT}", end, HOUR, ('span_id',))
+    yield 'spans by a part of a path', question(like | logsql(f'"span_attr:url.path":~"abcd" | limit {SEARCH_LIMIT}', end),
+                                                "SELECT span_id FROM " + having('url.path', "text LIKE '%abcd%'"), SEARCH_LIMIT)
     yield '100 request ids', tag_values('request.id', end, 100)
     yield '100 statements', tag_values('db.statement', end, 100)
     yield 'values of a common key', tag_values('http.route', end)
