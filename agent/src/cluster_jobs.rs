@@ -11,7 +11,8 @@
 //! credentials  resolves a monitor's references to Secrets, ConfigMaps and files
 //! operator     selects and labels targets, as the Prometheus operator does
 //! coverage     finds what monitors and annotations collect in place of the agents
-//! unusable     tells node agents which monitors lack their Secrets
+//! trials       finds out whether an exporter answers
+//! unusable     tells node agents which monitors with Secrets do not work
 //! delegation   leaves a monitor's secured components to the agents that have them
 //! duplicates   recognises the monitors of components, and drops their targets where agents win
 //! exporters    recognises exporters, and drops the families that agents write where agents win
@@ -36,6 +37,7 @@ mod operator;
 mod rules;
 mod settings;
 mod translate;
+mod trials;
 mod unusable;
 
 use std::{sync::Arc, time::Duration};

@@ -264,6 +264,10 @@ impl Agent {
         Ok(json(&RelabelSteps::new(&job, labels)?))
     }
 
+    pub(crate) fn failing_targets(&self) -> BTreeMap<String, Vec<String>> {
+        self.registry().failing_targets()
+    }
+
     fn registry(&self) -> MutexGuard<'_, Registry> {
         self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }

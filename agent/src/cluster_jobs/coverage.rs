@@ -4,9 +4,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
+use regex::bytes::Regex;
 use sextant_agent_state::Exported;
 use sextant_model::{LabelsBuilder, METRIC_NAME};
 use tokio::sync::watch;
@@ -16,6 +17,7 @@ use super::{
     delegation::Delegation,
     exporters::{self, NODE_EXPORTER, STATE_METRICS},
     operator::Monitor,
+    trials::{Candidate, Trials},
     unusable::LeadersList,
 };
 use crate::{
@@ -33,10 +35,16 @@ const HOST_SERIES: &str = "node_cpu_seconds_total node_memory_MemAvailable_bytes
     node_disk_io_time_seconds_total node_network_receive_bytes_total";
 const OBJECT_SERIES: &str = "kube_pod_info kube_pod_status_phase kube_pod_container_status_restarts_total kube_node_info \
     kube_node_status_condition kube_deployment_spec_replicas kube_deployment_status_replicas_available";
-/// The collectors of [`HOST_SERIES`].
-const HOST_COLLECTORS: [&str; 6] = ["cpu", "meminfo", "loadavg", "filesystem", "diskstats", "netdev"];
 /// Some label has one of these in each target that can cover the cluster agent's work.
 const CLUSTER_WORDS: [&str; 3] = [STATE_METRICS, "kube-dns", "coredns"];
+
+static HOST_NAMES: LazyLock<Regex> = LazyLock::new(|| names(&HOST_SERIES.replace(' ', "|")));
+/// Any but `kube_state_metrics_*`, which it serves on another port.
+static OBJECT_NAMES: LazyLock<Regex> = LazyLock::new(|| names("kube_(?:[a-z]{1,4}|[a-z]{6,}|lease)_"));
+
+fn names(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("it is a valid constant")
+}
 
 /// What an agent's own collection yields to.
 #[derive(Default)]
@@ -60,6 +68,12 @@ pub(super) struct Claim {
     pub target: Arc<Target>,
     /// The component for whose monitor an agent stands in.
     pub delegated: Option<&'static str>,
+}
+
+impl Claim {
+    fn candidate(&self, names: &'static Regex) -> Candidate {
+        Candidate { job: self.job.clone(), target: self.target.clone(), names }
+    }
 }
 
 impl PartialEq for Claim {
@@ -125,6 +139,8 @@ pub(super) struct Survey<'a> {
     /// Kept so that their watches last until the next round.
     providers: Vec<Provider>,
     unusable: LeadersList,
+    host_trials: Trials,
+    object_trials: Trials,
 }
 
 impl<'a> Survey<'a> {
@@ -143,6 +159,8 @@ impl<'a> Survey<'a> {
             service_monitors: has_monitors.then(|| discoverer.watch(Watch::all(Kind::ServiceMonitor))),
             providers: Vec::new(),
             unusable: LeadersList::default(),
+            host_trials: Trials::default(),
+            object_trials: Trials::default(),
         })
     }
 
@@ -197,12 +215,10 @@ impl<'a> Survey<'a> {
         self.jobs.settled(|| providers.iter().flatten().flat_map(Provider::statuses).collect()).await;
         let mut coverage = Coverage::default();
         for (job, providers) in jobs.iter().zip(&providers) {
-            let had_host = coverage.has_host;
             let mut add = |labels: LabelsBuilder, is_discovered: bool| {
                 if (!is_discovered || self.is_relevant(&labels))
                     && let Ok(Discovered::Kept(target)) = Target::discover(&job.config, labels)
                 {
-                    self.add_exporter(&mut coverage, job, &target, delegation);
                     // A static target can have any meta labels.
                     let may_delegate = is_discovered && job.overlap.precedence.overrides();
                     let delegated = delegation.component(&target).filter(|_| may_delegate);
@@ -211,12 +227,13 @@ impl<'a> Survey<'a> {
             };
             job.static_targets().for_each(|labels| add(labels, false));
             providers.iter().for_each(|provider| provider.targets(&mut |labels| add(labels, true)));
-            if coverage.has_host && !had_host && assumed.iter().any(|other| Arc::ptr_eq(other, job)) {
-                coverage.has_host = !self.unusable.has(self.jobs, job).await;
-            }
         }
         self.providers = providers.into_iter().flatten().collect();
-        coverage
+        let (untried, tried): (Vec<_>, Vec<_>) =
+            coverage.claims.iter().partition(|claim| assumed.iter().any(|job| Arc::ptr_eq(job, &claim.job)));
+        let (has_host, objects) =
+            (self.has_host(&tried, &untried).await, self.objects(&tried, &untried, delegation).await);
+        Coverage { has_host, objects, ..coverage }
     }
 
     fn start(&self, job: &Job, namespaces: &BTreeSet<String>) -> Vec<Provider> {
@@ -241,36 +258,63 @@ impl<'a> Survey<'a> {
             || labels.iter().any(|(_, value)| CLUSTER_WORDS.iter().any(|word| value.contains(word)))
     }
 
-    fn add_exporter(&self, coverage: &mut Coverage, job: &Job, target: &Target, delegation: &Delegation) {
-        let settings = &self.jobs.settings;
-        let covers = |exporter, series| {
-            exporters::is_of_platform(&self.trusted, target)
-                && !exporters::is_always_replaced(settings, exporter)
-                && keeps_any(target, series)
+    fn may_cover(&self, target: &Target, exporter: &str, series: &str) -> bool {
+        exporters::is_of_platform(&self.trusted, target)
+            && !exporters::is_always_replaced(&self.jobs.settings, exporter)
+            && keeps_any(target, series)
+    }
+
+    /// This side lacks the credentials for the `untried` targets.
+    async fn has_host(&mut self, tried: &[&Claim], untried: &[&Claim]) -> bool {
+        let is_named = |target: &Target| exporters::is_exporter(target, NODE_EXPORTER);
+        let has_own_port = |target: &Target| {
+            target.url.port() == Some(NODE_EXPORTER_PORT) && self.is_own_address(target.host())
         };
-        let has_own_port =
-            target.url.port() == Some(NODE_EXPORTER_PORT) && self.is_own_address(target.host());
-        if (has_own_port || exporters::is_exporter(target, NODE_EXPORTER))
-            && self.is_on_own_node(target)
-            && covers(NODE_EXPORTER, HOST_SERIES)
-        {
-            coverage.has_host |= has_host_collector(&self.arguments(target));
+        let fits = |target: &Target| {
+            self.is_on_own_node(target) && self.may_cover(target, NODE_EXPORTER, HOST_SERIES)
+        };
+        let candidates = tried
+            .iter()
+            .filter(|claim| (is_named(&claim.target) || has_own_port(&claim.target)) && fits(&claim.target));
+        let candidates = Vec::from_iter(candidates.map(|claim| claim.candidate(&HOST_NAMES)));
+        let others =
+            Vec::from_iter(untried.iter().filter(|claim| is_named(&claim.target) && fits(&claim.target)));
+        let mut has_host = self.host_trials.answered(&candidates).await.contains(&true);
+        for claim in others {
+            has_host = has_host || !self.unusable.has(self.jobs, &claim.job, claim.target.url.as_str()).await;
         }
-        // A pod's own annotations and PodMonitors need a node agent.
-        let is_scraped = job.overlap.precedence.is_scraped_here()
-            || settings.side == Side::Node
-            || delegation.has_agent(target);
-        if exporters::is_exporter(target, STATE_METRICS) && is_scraped && covers(STATE_METRICS, OBJECT_SERIES)
-        {
+        has_host
+    }
+
+    async fn objects(&mut self, tried: &[&Claim], untried: &[&Claim], delegation: &Delegation) -> Exported {
+        let fits = |Claim { job, target, .. }: &Claim| {
+            // A pod's own annotations and PodMonitors need a node agent.
+            let is_scraped = job.overlap.precedence.is_scraped_here()
+                || self.jobs.settings.side == Side::Node
+                || delegation.has_agent(target);
+            exporters::is_exporter(target, STATE_METRICS)
+                && is_scraped
+                && self.may_cover(target, STATE_METRICS, OBJECT_SERIES)
+        };
+        let [tried, untried] =
+            [tried, untried].map(|claims| Vec::from_iter(claims.iter().copied().filter(|claim| fits(claim))));
+        let candidates = Vec::from_iter(tried.iter().map(|claim| claim.candidate(&OBJECT_NAMES)));
+        let answered = self.object_trials.answered(&candidates).await;
+        let pod =
+            |claim: &Claim| format!("{}/{}", claim.target.meta("namespace"), claim.target.meta("pod_name"));
+        let serving = tried.iter().zip(answered).filter_map(|(claim, has)| has.then_some(claim));
+        let serving = BTreeSet::from_iter(serving.chain(&untried).map(|claim| pod(claim)));
+        let mut objects = Exported::default();
+        for claim in tried.iter().chain(&untried).filter(|_| !serving.is_empty()) {
             let conditions = ["pod_ready", "endpoint_ready", "endpointslice_endpoint_conditions_ready"];
-            let is_ready = conditions.iter().all(|name| target.meta(name) != "false");
-            let arguments = self.arguments(target);
-            let namespace = target.meta("namespace");
-            coverage.objects.add(&format!("{namespace}/{}", target.meta("pod_name")), &arguments, is_ready);
+            let is_ready = conditions.iter().all(|name| claim.target.meta(name) != "false");
+            let (arguments, namespace) = (self.arguments(&claim.target), claim.target.meta("namespace"));
+            objects.add(&pod(claim), &arguments, is_ready && serving.contains(&pod(claim)));
             for name in self.unready_pods(namespace, &arguments) {
-                coverage.objects.add(&format!("{namespace}/{name}"), &arguments, false);
+                objects.add(&format!("{namespace}/{name}"), &arguments, false);
             }
         }
+        objects
     }
 
     /// Automatic shards have the same arguments. One that is evicted from a dead node, or has no address yet, is no target.
@@ -320,10 +364,4 @@ fn keeps_any(target: &Target, names: &str) -> bool {
         labels.set(METRIC_NAME, name);
         relabel(&target.job.metric_relabel_configs, &mut labels)
     })
-}
-
-fn has_host_collector(arguments: &[String]) -> bool {
-    let mut collectors = arguments.iter().filter_map(|argument| argument.strip_prefix("--collector."));
-    collectors.clone().all(|name| name != "disable-defaults")
-        || collectors.any(|name| HOST_COLLECTORS.contains(&name))
 }

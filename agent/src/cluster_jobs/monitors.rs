@@ -25,6 +25,7 @@ use super::{
     operator::{Monitor, filter},
     settings::MONITORS,
     translate::{Built, Translation},
+    unusable::UNSCRAPED,
 };
 use crate::{
     discovery::{
@@ -169,9 +170,19 @@ impl<'a> Monitors<'a> {
             self.jobs.publish("monitors", jobs);
             self.report(pods.as_ref());
             if settings.side == Side::Cluster {
-                agent.unusable.set(
-                    self.known.values().flat_map(|known| known.unserved.values()).map(|(_, job)| &**job),
-                );
+                let failing = agent.failing_targets();
+                let unserved = self.known.values().flat_map(|known| known.unserved.values());
+                let with_secrets =
+                    self.known.values().filter(|known| !known.translation.references.is_empty());
+                let down =
+                    with_secrets.flat_map(|known| known.translation.jobs.values()).flat_map(|(_, job)| {
+                        failing
+                            .get(&job.config.job_name)
+                            .into_iter()
+                            .flatten()
+                            .map(move |url| (&**job, &**url))
+                    });
+                agent.unusable.set(unserved.map(|(_, job)| (&**job, "")).chain(down));
             }
             let start = Instant::now();
             if let Some(survey) = &mut survey {
@@ -362,7 +373,7 @@ impl<'a> Monitors<'a> {
         } else if self.jobs.settings.is_alone {
             return Err("only node agents scrape pods; run them, or set agent.node_name".to_owned());
         } else {
-            // It only finds targets, and its credentials are not known here.
+            // It only finds and tries targets, and its certificates are not known here.
             let insecure_skip_verify = is_preferred && spec.config.tls.insecure_skip_verify;
             spec.config.tls = TlsConfig { insecure_skip_verify, ..TlsConfig::default() };
             (spec.server_name, spec.options) = Default::default();
@@ -372,7 +383,7 @@ impl<'a> Monitors<'a> {
                 joins_pods(sd) || (finds_node && sd.role == Kind::Node && sd.connection == Connection::Own)
             };
             spec.discoveries.retain(|found| matches!(found, Discovery::Kubernetes(sd) if is_useful(sd)));
-            spec.config.job_name += "/unscraped";
+            spec.config.job_name += UNSCRAPED;
             confine(self.jobs, &mut spec, places);
         }
         let fetcher = Fetcher::sharing(&spec, &mut self.shared_client).map_err(|e| e.to_string())?;

@@ -1,6 +1,6 @@
-//! Tells node agents which monitors lack their Secrets, which only the cluster agent can read (ADR 63).
+//! Tells node agents which monitors lack their Secrets, and which targets fail with them. Only the cluster agent can read those (ADR 63).
 //!
-//! The leader lists those jobs in its Lease. A node agent reads the list only while it would leave its host to a monitor with credentials.
+//! The leader lists both in its Lease. A node agent reads the list only while it would leave its host to a monitor with credentials.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,15 +13,19 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::ClusterJobs;
 use crate::{lease, scrape::Job};
 
+/// Ends the name of a job that only finds targets.
+pub(super) const UNSCRAPED: &str = "/unscraped";
 const ANNOTATION: &str = "sextant/unusable-jobs";
 /// Keeps the Lease small, since each renewal writes it.
-const JOBS_MAX: usize = 1_000;
+const ENTRIES_MAX: usize = 1_000;
 /// The pause between two reads, in Lease durations. Every node pays for it.
 const REREAD_DURATIONS: u32 = 4;
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-fn id(job: &Job) -> String {
-    format!("{:016x}", xxh3_64(job.config.job_name.as_bytes()))
+/// An empty URL stands for all targets.
+fn id((job, url): (&Job, &str)) -> String {
+    let name = job.config.job_name.trim_end_matches(UNSCRAPED);
+    format!("{:016x}", xxh3_64(format!("{name}{UNSCRAPED}{url}").as_bytes()))
 }
 
 /// A cluster agent's list, once it has read the monitors.
@@ -29,8 +33,8 @@ fn id(job: &Job) -> String {
 pub(crate) struct UnusableJobs(Arc<Mutex<Option<String>>>);
 
 impl UnusableJobs {
-    pub(super) fn set<'a>(&self, jobs: impl Iterator<Item = &'a Job>) {
-        *self.0.lock() = Some(Vec::from_iter(jobs.take(JOBS_MAX).map(id)).join(","));
+    pub(super) fn set<'a>(&self, targets: impl Iterator<Item = (&'a Job, &'a str)>) {
+        *self.0.lock() = Some(Vec::from_iter(targets.take(ENTRIES_MAX).map(id)).join(","));
     }
 
     pub fn write_to(&self, lease: &mut Lease) {
@@ -51,7 +55,12 @@ pub(super) struct LeadersList {
 }
 
 impl LeadersList {
-    pub async fn has(&mut self, ClusterJobs { cluster, settings, .. }: &ClusterJobs, job: &Job) -> bool {
+    pub async fn has(
+        &mut self,
+        ClusterJobs { cluster, settings, .. }: &ClusterJobs,
+        job: &Job,
+        url: &str,
+    ) -> bool {
         if self.due.is_none_or(|due| due <= Instant::now())
             && let Some((namespace, name)) = lease::name(&settings.config, cluster)
         {
@@ -74,6 +83,6 @@ impl LeadersList {
                 _ => {}
             }
         }
-        self.list.contains(&id(job))
+        ["", url].into_iter().any(|url| self.list.contains(&id((job, url))))
     }
 }

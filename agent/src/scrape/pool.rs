@@ -119,6 +119,17 @@ impl Registry {
         }
     }
 
+    /// The URLs of the targets that are down, by job.
+    pub(crate) fn failing_targets(&self) -> BTreeMap<String, Vec<String>> {
+        let mut failing = BTreeMap::<_, Vec<_>>::new();
+        for state in self.states.values().map(|watched| locked(&watched.state)) {
+            if state.health == Health::Down {
+                failing.entry(state.scrape_pool.clone()).or_default().push(state.scrape_url.clone());
+            }
+        }
+        failing
+    }
+
     /// The names of the jobs, in order.
     pub(crate) fn scrape_pools(&self) -> Vec<String> {
         self.dropped_counts.keys().cloned().collect()

@@ -7,8 +7,8 @@ use crate::{
 
 /// kube-state-metrics has no such resource.
 const OWN_RESOURCE: &str = "controllerrevisions";
-/// Nor has it the families with this suffix.
-const OWN_FAMILY: &str = "_objective";
+/// Nor has it the families with these suffixes.
+pub(crate) const OWN_FAMILIES: [&str; 3] = ["_objective", "_probe_path", "_team"];
 const NODES: &str = "nodes";
 const STATEFUL_SETS: &str = "statefulsets";
 const DESIRED_PODS: &str = "_replicas";
@@ -155,7 +155,7 @@ impl Exported {
 
 /// Whether only the agent has the family with this index.
 pub(crate) fn is_own_family(kind: &Kind, family: u8) -> bool {
-    matches!(kind.families.get(usize::from(family)), Some(Family(OWN_FAMILY, ..)))
+    kind.families.get(usize::from(family)).is_some_and(|Family(name, ..)| OWN_FAMILIES.contains(name))
 }
 
 /// The items of a flag that may be repeated. Its value follows an equals sign, or is the next argument.

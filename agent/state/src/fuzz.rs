@@ -13,7 +13,7 @@ pub fn fuzz_object_metrics(bytes: &[u8]) {
     let _ = (AllowList::parse(&text), kinds::select(&text));
     if let Ok(object) = serde_json::from_slice(bytes) {
         let all = || AllowList::parse("*=[*]").unwrap_or_default();
-        let allowed = Allowed { labels: all(), annotations: all() };
+        let allowed = Allowed { labels: all(), annotations: all(), team: "team".to_owned() };
         for kind in kinds::KINDS {
             let series = kind.series(&object, &allowed);
             assert!(

@@ -63,6 +63,8 @@ pub enum Rule {
     Resources(Path),
     AllowedLabels,
     AllowedAnnotations,
+    /// The value of the label that names a team, as `team`.
+    Team,
     Custom(fn(&Value, &mut Output<'_>)),
 }
 
@@ -71,6 +73,8 @@ pub enum Rule {
 pub struct Allowed {
     pub labels: AllowList,
     pub annotations: AllowList,
+    /// The label that names a team.
+    pub team: String,
 }
 
 impl Kind {
@@ -152,6 +156,10 @@ impl Output<'_> {
             Rule::AllowedLabels => self.allowed(&self.allowed.labels, "label", at(value, "metadata.labels")),
             Rule::AllowedAnnotations => {
                 self.allowed(&self.allowed.annotations, "annotation", at(value, "metadata.annotations"))
+            }
+            Rule::Team => {
+                let team = at(value, "metadata.labels")[&self.allowed.team].as_str().unwrap_or_default();
+                self.add(&[("team", team)], (!team.is_empty()).then_some(1.0));
             }
             Rule::Custom(add) => add(value, self),
         }

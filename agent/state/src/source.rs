@@ -32,6 +32,7 @@ const INTERVAL: &str = "agent.state.interval";
 const RESOURCES: &str = "agent.state.resources";
 const LABELS: &str = "agent.state.labels";
 const ANNOTATIONS: &str = "agent.state.annotations";
+const TEAM_LABEL: &str = "agent.state.team_label";
 
 /// An API server that takes longer to tell its version counts as lost.
 const CONTACT_WAIT: Duration = Duration::from_secs(15);
@@ -65,6 +66,12 @@ pub(crate) const KEYS: &[Key] = &[
     )
     .list_of_phrases()
     .checked_by(|text| AllowList::parse(text).map(drop)),
+    Key::new(
+        TEAM_LABEL,
+        Kind::Text,
+        "team",
+        "The label of a namespace that names its team. Built-in alerts get its value as their label `team`.",
+    ),
 ];
 
 pub const SOURCES: &[SourceSpec] = &[SourceSpec {
@@ -112,7 +119,11 @@ pub fn open_beside(
         cluster,
         sink: context.samples.clone(),
         interval: config.duration(INTERVAL),
-        allowed: Allowed { labels: list(LABELS)?, annotations: list(ANNOTATIONS)? },
+        allowed: Allowed {
+            labels: list(LABELS)?,
+            annotations: list(ANNOTATIONS)?,
+            team: config.text(TEAM_LABEL).to_owned(),
+        },
         watchers: kinds.into_iter().map(Watcher::new).collect(),
         exported,
     })))

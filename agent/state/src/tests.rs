@@ -20,7 +20,11 @@ fn fixtures() -> Vec<Value> {
 }
 
 fn allow_all() -> Allowed {
-    Allowed { labels: AllowList::parse("*=[*]").unwrap(), annotations: AllowList::parse("*=[*]").unwrap() }
+    Allowed {
+        labels: AllowList::parse("*=[*]").unwrap(),
+        annotations: AllowList::parse("*=[*]").unwrap(),
+        team: "team".to_owned(),
+    }
 }
 
 fn take(recorder: &Recorder) -> Vec<SeriesWrite> {

@@ -137,7 +137,7 @@ fn host_metrics_go_on_beside_an_exporter_that_does_not_replace_them() {
 }
 
 #[test]
-fn host_metrics_go_on_while_the_monitor_of_their_exporter_lacks_its_secret() {
+fn host_metrics_go_on_while_the_monitor_of_their_exporter_lacks_its_secret_or_fails() {
     let cluster = ClusterDouble::start();
     add_node(&cluster, cluster.port);
     cluster.content.lock().metrics = "node_load1 1\n".to_owned();
@@ -159,6 +159,49 @@ fn host_metrics_go_on_while_the_monitor_of_their_exporter_lacks_its_secret() {
     expect(&cluster, "node_load1", &["instance"], &["node"]);
     monitor("present");
     expect(&cluster, "node_load1", &["instance"], &["127.0.0.1:PORT"]);
+    // Only the cluster agent can see that a monitor with a Secret fails.
+    cluster.content.lock().metrics = "no metrics".to_owned();
+    expect(&cluster, "node_load1", &["instance"], &["node"]);
+}
+
+#[test]
+fn an_exporter_covers_nothing_until_it_has_served_its_series() {
+    let cluster = ClusterDouble::start();
+    add_node(&cluster, cluster.port);
+    cluster.content.lock().metrics =
+        "traefik_open_connections 1\nkube_state_metrics_total_shards 1\n".to_owned();
+    let monitor = |scheme: &str| {
+        for name in ["node-exporter", "kube-state-metrics"] {
+            add(&cluster, "pods", name, &pod(name, "node", "", "", "True"));
+            add(&cluster, "services", name, "{}");
+            add(
+                &cluster,
+                "endpoints",
+                name,
+                &endpoints(&format!("targetRef: {{kind: Pod, namespace: shop, name: {name}}}")),
+            );
+        }
+        add(
+            &cluster,
+            "servicemonitors",
+            "x",
+            &format!("spec: {{endpoints: [{{scheme: {scheme}, honorLabels: true}}]}}"),
+        );
+    };
+    // The double does not speak TLS.
+    monitor("https");
+    let _agents = start(&cluster, &["--agent.state.resources=nodes"]);
+    let agents_collect = || {
+        expect(&cluster, "node_exporter_build_info", &["instance"], &["node"]);
+        expect(&cluster, "kube_node_spec_unschedulable", &["instance"], &["kube-state-metrics"]);
+    };
+    agents_collect();
+    monitor("http");
+    expect(&cluster, "traefik_open_connections", &["job"], &["kube-state-metrics", "node-exporter"]);
+    agents_collect();
+    cluster.content.lock().metrics = "node_load1 1\nkube_node_info 1\n".to_owned();
+    expect(&cluster, "node_exporter_build_info", &[], &[]);
+    expect(&cluster, "kube_node_spec_unschedulable", &[], &[]);
 }
 
 #[test]

@@ -27,6 +27,7 @@ pub const NAMESPACE: Kind = Kind {
     families: &[
         LABELS, ANNOTATIONS, CREATED, CONDITIONS,
         Family("_status_phase", States("phase", "status.phase", &["Active", "Terminating"]), "The phase."),
+        Family("_team", Team, "The team that a label of the namespace names."),
     ],
 };
 

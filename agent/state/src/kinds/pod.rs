@@ -41,6 +41,7 @@ pub const POD: Kind = Kind {
         LABELS, ANNOTATIONS, CREATED, DELETION, OWNER,
         Family("_info", Custom(info), "The pod's node, addresses and controller."),
         Family("_ips", Custom(ips), "The pod's addresses."),
+        Family("_probe_path", Custom(probe_paths), "The paths that the kubelet's HTTP probes request."),
         Family("_start_time", Time("status.startTime"), "When the kubelet accepted the pod."),
         Family("_completion_time", Custom(completion_time), "When the last of the terminated containers ended."),
         Family("_restart_policy", Info("", &[("type", "spec.restartPolicy")]), "The restart policy."),
@@ -115,6 +116,17 @@ fn info(pod: &Value, out: &mut Output<'_>) {
         ("host_network", (pod["spec"]["hostNetwork"] == true).to_string()),
     ];
     out.with(&labels, |out| out.apply(&Info("", FIELDS), pod));
+}
+
+fn probe_paths(pod: &Value, out: &mut Output<'_>) {
+    for container in each(pod, "spec.containers").iter().chain(each(pod, "spec.initContainers")) {
+        for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
+            if let Some(path) = at(&container[probe], "httpGet.path").as_str() {
+                // A query may hold a secret.
+                out.add(&[("path", path.split_once('?').map_or(path, |(path, _)| path))], 1.0);
+            }
+        }
+    }
 }
 
 fn ips(pod: &Value, out: &mut Output<'_>) {

@@ -9,6 +9,7 @@ use sextant_testkit::{needs, suite};
 
 use super::{allow_all, fixtures, take, values};
 use crate::{
+    exported::OWN_FAMILIES,
     kinds::KINDS,
     rule::{Kind, each, text},
     watcher::{Progress, Watcher},
@@ -118,6 +119,7 @@ async fn families_have_the_documented_types_and_labels() {
             assert!(listed.is_none_or(|values| values.contains(&json!(value))), "{name}: {label}={value}");
         }
     }
-    produced.retain(|name, _| !name.ends_with("_objective") && name != "kube_controllerrevision_number");
+    let is_own = |name: &str| OWN_FAMILIES.iter().any(|suffix| name.ends_with(suffix));
+    produced.retain(|name, _| !is_own(name) && name != "kube_controllerrevision_number");
     assert!(produced.is_empty(), "not in kube-state-metrics: {:?}", produced.keys());
 }

@@ -21,11 +21,14 @@
         - {name: tmp, emptyDir: {}}
       initContainers:
         - {name: setup, image: "s:1", resources: {requests: {cpu: "1"}, limits: {cpu: "2"}}}
-        - {name: proxy, image: "p:1", restartPolicy: Always}
+        - {name: proxy, image: "p:1", restartPolicy: Always, startupProbe: {httpGet: {path: /started}}}
       containers:
         - name: app
           image: "web:1"
           env: [{name: PASSWORD, value: hunter2}]
+          livenessProbe: {httpGet: {path: "/up?key=hunter2"}}
+          readinessProbe: {httpGet: {path: /up}}
+          startupProbe: {tcpSocket: {port: 80}}
           resources:
             requests: {cpu: 100m, ephemeral-storage: 1G, hugepages-2Mi: 4Mi, nvidia.com/gpu: "2", kubernetes.io/other: "1"}
             limits: {memory: 128Mi}
@@ -60,6 +63,8 @@
     _owner{owner_is_controller="false", owner_kind="Config", owner_name="c"} 1
     _owner{owner_is_controller="true", owner_kind="ReplicaSet", owner_name="web-1"} 1
     _created 1767225600
+    _probe_path{path="/started"} 1
+    _probe_path{path="/up"} 1
     _ips{ip="10.1.0.2", ip_family="4"} 1
     _ips{ip="fd00::2", ip_family="6"} 1
     _overhead_cpu_cores 0.25
@@ -286,6 +291,10 @@
   series: |
     _status_phase{phase="Active"} 0
     _status_phase{phase="Terminating"} 1
+    _team absent
+- object: {kind: Namespace, metadata: {labels: {team: payments}}}
+  series: |
+    _team{team="payments"} 1
 - object: {kind: ResourceQuota, status: {hard: {requests.cpu: "2", count/pods: 1k}, used: {requests.cpu: 500m}}}
   series: |
     {resource="requests.cpu", type="hard"} 2
