@@ -64,6 +64,7 @@ fn text(key: &Key, node: &Node, source: &str) -> Result<String, String> {
             Err("YAML joins these lines into one item; start each item's line with `- `".into())
         }
         (_, _, Some(typed)) => Ok(typed.to_owned()),
+        _ if key.is_yaml => Ok(node.in_one_line()),
         (Some(_), _, None) => {
             Err("expected a list; put each item in quotes, on a line that starts with `- `".into())
         }

@@ -48,6 +48,7 @@ pub struct Key {
     /// The text of `--help` and the reference.
     pub doc: &'static str,
     pub(crate) list: Option<List>,
+    pub(crate) is_yaml: bool,
     pub(crate) needs: &'static [&'static str],
     pub(crate) check: fn(&str) -> Result<(), String>,
 }
@@ -55,7 +56,7 @@ pub struct Key {
 impl Key {
     /// A key without constraints.
     pub const fn new(path: &'static str, kind: Kind, default: &'static str, doc: &'static str) -> Self {
-        Self { path, kind, default, doc, list: None, needs: &[], check: |_| Ok(()) }
+        Self { path, kind, default, doc, list: None, is_yaml: false, needs: &[], check: |_| Ok(()) }
     }
 
     /// Makes the key a list whose items have no spaces. Its text joins them with commas.
@@ -71,6 +72,11 @@ impl Key {
     /// Makes the key a list whose items may have commas, such as regular expressions. Its text has one on each line.
     pub const fn list_of_lines(self) -> Self {
         Self { list: Some(List::Lines), ..self }
+    }
+
+    /// Makes the key's text a YAML document. A file may then nest that document instead.
+    pub const fn yaml(self) -> Self {
+        Self { is_yaml: true, ..self }
     }
 
     /// Requires other keys to be set if this one is.

@@ -35,6 +35,24 @@ impl Node {
         }
     }
 
+    /// The node as YAML in flow style.
+    pub fn in_one_line(&self) -> String {
+        match &self.value {
+            Value::List(items) => {
+                format!("[{}]", Vec::from_iter(items.iter().map(Self::in_one_line)).join(", "))
+            }
+            Value::Mapping(entries) => {
+                let entries = entries
+                    .iter()
+                    .map(|(key, value)| format!("{}: {}", key.in_one_line(), value.in_one_line()));
+                format!("{{{}}}", Vec::from_iter(entries).join(", "))
+            }
+            Value::Text => format!("'{}'", self.text.replace('\'', "''")),
+            Value::Null => "null".to_owned(),
+            _ => self.text.clone(),
+        }
+    }
+
     /// A boolean, which may be in quotes if it is `true` or `false`.
     pub fn boolean(&self) -> Option<bool> {
         match self.value {

@@ -17,6 +17,7 @@ const KEYS: &[Key] = &[
     Key::new("words", Kind::Text, "default", "").list_of_words(),
     Key::new("phrases", Kind::Secret, "", "").list_of_phrases(),
     Key::new("lines", Kind::Text, "", "").list_of_lines(),
+    Key::new("document", Kind::Text, "", "").yaml(),
 ];
 
 fn load(bytes: impl AsRef<[u8]>) -> Result<Config, ConfigError> {
@@ -54,6 +55,15 @@ fn the_kind_of_a_key_decides_what_a_scalar_means() {
     }
     let utf16: Vec<u8> = "\u{feff}cluster.name: é\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(load(utf16).unwrap().text("cluster.name"), "é");
+}
+
+#[test]
+fn a_document_may_be_nested_or_be_text() {
+    let document = r#"[{name: "it's, {a=\"b\"}: #1", above: 0.5, off: true, text: '5', none: ~}]"#;
+    let read = |text: &str| sextant_config::yaml::from_str::<serde_json::Value>(text).unwrap();
+    for form in [format!("document: {document}"), format!("document: |\n  {document}")] {
+        assert_eq!(read(load(&form).unwrap().text("document")), read(document), "{form}");
+    }
 }
 
 #[test]
