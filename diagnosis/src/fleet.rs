@@ -148,7 +148,7 @@ impl Fleet<'_> {
             (vec![is_failing(format!("{failed} / ({total} > 0)"))], vec![is_slow((latency, usual))]);
         let namespaces = given(namespace).map(|name| quote(&regex::escape(&name)));
         for source in sources {
-            let by = Vec::from_iter(source.server().labels().chain(["cluster"])).join(", ");
+            let by = sources::listed(source.server().labels().chain(["cluster"]));
             let selection = Selection { by, alternatives: source.places(r#"".*""#, namespaces.as_deref()) };
             let shown = |quantity, range| source.shown(quantity, &selection, range);
             failing.extend(shown(Quantity::Failures, "[5m]").map(is_failing));

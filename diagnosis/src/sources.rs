@@ -10,6 +10,7 @@ use sextant_checks::Harm;
 use sextant_sources::Table;
 pub use sextant_sources::{
     COLLECTOR, End, Kind, QUANTITY, Quantity, SPANS, Selection, Source, Split, Standing, fuzz_sources,
+    label_name, listed,
 };
 
 pub use self::{
@@ -22,7 +23,8 @@ use crate::load::metrics;
 const OTHER_INPUTS: &str = "kube_deployment_status_replicas_unavailable kube_node_info kube_node_status_condition kube_pod_info \
     kube_pod_status_phase kube_pod_status_ready target_info traces_service_graph_request_failed_total traces_service_graph_request_total \
     traces_spanmetrics_calls_total traces_spanmetrics_latency_sum kube_pod_container_status_restarts_total \
-    kube_pod_container_status_waiting_reason kube_pod_init_container_status_waiting_reason";
+    kube_pod_container_status_waiting_reason kube_pod_init_container_status_waiting_reason \
+    kube_pod_init_container_status_restarts_total kube_cronjob_info";
 
 /// The metrics from which a diagnosis learns about requests and queues. The default has the built-in rows.
 #[derive(Clone, Debug, Default)]

@@ -22,6 +22,7 @@ mod stack;
 mod state;
 mod subject;
 mod traffic;
+mod unmatched;
 
 use axum::{
     Extension, Router,

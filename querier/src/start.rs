@@ -87,8 +87,9 @@ pub const KEYS: &[Key] = &[
         "querier.diagnosis_sources",
         Kind::Text,
         "",
-        "Further metrics from which the diagnosis learns about requests and queues, as the text of a YAML list. Rulers need it too.",
-    ),
+        "Further metrics from which the diagnosis learns about requests and queues, as a YAML list. Rulers need it too.",
+    )
+    .yaml(),
     Key::new("grpc.listen", Kind::Listen, "127.0.0.1:9010", "gRPC listener for Flight SQL."),
     Key::new(
         "postgres.listen",

@@ -8,10 +8,9 @@ use std::{
 use parking_lot::Mutex;
 use sextant_diagnosis::Sources;
 use sextant_model::{MatchOp, Matcher};
-use sextant_proto::QueryLanguage;
-use sextant_rule_pack::{ALIGNED_GROUPS, MARKERS, REQUEST_GROUPS};
+use sextant_rule_pack::{MARKERS, REQUEST_GROUPS, TEAMS_GROUP, Tuning};
 use sextant_rule_scheduler::{Namespace, Source, StoredGroup};
-use sextant_rules::{CLUSTER_LABEL, RuleGroup, parse_file, restrict_query};
+use sextant_rules::{CLUSTER_LABEL, RuleGroup, restrict_query};
 use sextant_sources::COLLECTOR;
 
 /// Disabling this rule disables the Collector's rows.
@@ -24,10 +23,10 @@ const VARIANTS_MAX: usize = 16;
 
 type Files = Vec<(String, Vec<RuleGroup>)>;
 
-/// The built-in rule files, without the disabled rules.
+/// The built-in rule files, and what the operator has changed in them.
 pub(crate) struct Pack {
     sources: Sources,
-    disabled: Vec<String>,
+    tuning: Tuning,
     /// The metrics that turn on a row of the table of sources.
     pub markers: BTreeSet<String>,
     /// Every rule that a tenant can get, or its outline.
@@ -78,35 +77,31 @@ impl Wanted {
 
 fn parse(files: Vec<(&str, String)>) -> Result<Files, String> {
     let parse = |(name, text): (&str, String)| {
-        let mut groups = parse_file(name, &text, QueryLanguage::PromQl).map_err(|e| e.to_string())?;
-        for group in &mut groups {
-            group.aligned |= ALIGNED_GROUPS.contains(&&*group.name);
-        }
+        let groups = sextant_rule_pack::parse(name, &text).map_err(|e| e.to_string())?;
         Ok((format!("builtin/{name}"), groups))
     };
     files.into_iter().map(parse).collect()
 }
 
 impl Pack {
-    /// `disabled` has names of rules and groups.
-    pub(crate) fn load(sources: Sources, disabled: &[String]) -> Result<Self, String> {
+    pub(crate) fn load(sources: Sources, tuning: Tuning) -> Result<Self, String> {
         let outline = parse(sextant_rule_pack::outlined_files(&sources))?;
         let outline = Vec::from_iter(outline.into_iter().flat_map(|(_, groups)| groups));
-        let is_known = |name: &str| {
-            outline.iter().any(|group| group.name == name || group.rules.iter().any(|rule| rule.name == name))
-        };
-        if let Some(name) = disabled.iter().find(|name| !is_known(name)) {
-            return Err(format!(
-                "no built-in rule or group is named {name:?}; see docs/alert/built-in-rules.md"
-            ));
-        }
-        let mut markers = sources.markers();
-        if disabled.iter().any(|name| name == COLLECTOR_SWITCH) {
-            for row in sources.rows().iter().filter(|row| row.name == COLLECTOR) {
-                markers = &markers - &row.metrics();
+        let mut this =
+            Self { markers: sources.markers(), sources, tuning, outline, variants: Mutex::default() };
+        if this.is_removed(COLLECTOR_SWITCH) {
+            for row in this.sources.rows().iter().filter(|row| row.name == COLLECTOR) {
+                this.markers = &this.markers - &row.metrics();
             }
         }
-        Ok(Self { sources, disabled: disabled.to_vec(), markers, outline, variants: Mutex::default() })
+        Ok(this)
+    }
+
+    fn is_removed(&self, name: &str) -> bool {
+        let is_in = |group: &RuleGroup| {
+            group.rules.iter().any(|rule| rule.name == name && self.tuning.removes(group, rule))
+        };
+        self.outline.iter().any(is_in)
     }
 
     fn files(&self, wanted: &Wanted) -> Result<Arc<Files>, String> {
@@ -114,10 +109,7 @@ impl Pack {
         if let Some(known) = variants.get(metrics) {
             return Ok(known.clone());
         }
-        let mut files = parse(sextant_rule_pack::files(&self.sources, metrics))?;
-        for RuleGroup { name, rules, .. } in files.iter_mut().flat_map(|(_, groups)| groups) {
-            rules.retain(|rule| !self.disabled.contains(&rule.name) && !self.disabled.contains(name));
-        }
+        let files = parse(sextant_rule_pack::files(&self.sources, metrics))?;
         if variants.len() >= VARIANTS_MAX {
             variants.clear();
         }
@@ -126,10 +118,7 @@ impl Pack {
 
     /// Whether none of the rules about silent agents is disabled.
     pub(crate) fn has_agent_rules(&self) -> bool {
-        self.outline.iter().all(|group| {
-            let mut rules = group.rules.iter().filter(|rule| AGENT_RULES.contains(&&*rule.name));
-            rules.all(|rule| !self.disabled.contains(&rule.name) && !self.disabled.contains(&group.name))
-        })
+        !AGENT_RULES.iter().any(|name| self.is_removed(name))
     }
 
     pub(crate) fn overrides(&self, stored: &[StoredGroup]) -> Overrides {
@@ -159,6 +148,13 @@ impl Pack {
             group
                 .rules
                 .retain(|rule| overrides.get(&rule.name).is_none_or(|clusters| !clusters.contains(&None)));
+            if wanted.kubernetes {
+                group.rules.iter_mut().for_each(sextant_rule_pack::add_team);
+                group
+                    .rules
+                    .extend((group.name == TEAMS_GROUP).then(|| self.tuning.muted_workloads()).flatten());
+            }
+            group.rules = group.rules.iter().flat_map(|rule| self.tuning.apply(&group, rule)).collect();
             for rule in &mut group.rules {
                 let Some(clusters) = overrides.get(&rule.name) else { continue };
                 let others = clusters
@@ -187,7 +183,8 @@ impl Pack {
 
 #[cfg(test)]
 mod tests {
-    use sextant_rules::{Rule, RuleKind};
+    use sextant_proto::QueryLanguage;
+    use sextant_rules::{Rule, RuleKind, parse_file};
 
     use super::*;
 
@@ -215,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_rule_gives_way_where_users_define_its_name() {
-        let pack = Pack::load(Sources::default(), &[]).unwrap();
+        let pack = Pack::load(Sources::default(), Tuning::default()).unwrap();
         assert!(expressions(&pack, None).is_empty());
         let scoped = expressions(&pack, Some("prod"));
         assert!(
@@ -226,15 +223,18 @@ mod tests {
 
     #[test]
     fn agents_alone_get_only_the_rules_about_their_silence() {
-        let all = rules(&Pack::load(Sources::default(), &[]).unwrap(), &Wanted::only_agents(true), &[]);
+        let all = rules(
+            &Pack::load(Sources::default(), Tuning::default()).unwrap(),
+            &Wanted::only_agents(true),
+            &[],
+        );
         assert_eq!(BTreeSet::from_iter(all.iter().map(|rule| &*rule.name)), AGENT_RULES.into());
     }
 
     #[test]
-    fn only_existing_rules_can_be_disabled() {
-        assert!(Pack::load(Sources::default(), &["Typo".to_owned()]).err().unwrap().contains("\"Typo\""));
-        let disabled = [RECORDED, "objectives-hourly", "ServiceFailing", COLLECTOR_SWITCH].map(str::to_owned);
-        let pack = Pack::load(Sources::default(), &disabled).unwrap();
+    fn rules_and_groups_can_be_disabled() {
+        let disabled = [RECORDED, "objectives-hourly", "ServiceFailing", COLLECTOR_SWITCH].join(", ");
+        let pack = Pack::load(Sources::default(), Tuning::default().without(&disabled).unwrap()).unwrap();
         let all = rules(&pack, &wanted(true, &[]), &[]);
         let has = |name: &str| all.iter().any(|rule| rule.name == name);
         assert!(!has(RECORDED) && !has("sextant:slo_total:increase1h") && !has("ServiceFailing"));
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn a_tenant_without_kubernetes_gets_its_rows_and_their_alerts() {
         let sources = Sources::with_yaml("[{name: own, side: service, count: own_total}]").unwrap();
-        let pack = Pack::load(sources, &[]).unwrap();
+        let pack = Pack::load(sources, Tuning::default()).unwrap();
         assert!(pack.markers.contains("own_total"));
         let all = rules(&pack, &wanted(false, &["own_total"]), &[]);
         let reads = |metric: &str| all.iter().any(|rule| rule.expr.contains(metric));

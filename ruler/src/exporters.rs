@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use sextant_model::{METRIC_NAME, MatchOp, Matcher, ScopedTenant};
+use sextant_model::{METRIC_NAME, Matcher, ScopedTenant};
 use sextant_rule_pack::{MARKERS, METRIC_LABEL};
 use sextant_rule_scheduler::{Source, StoredGroup};
 use sextant_shard::{SelectRequest, ShardError, ShardId};
@@ -53,7 +53,7 @@ impl ExporterWatch {
         if self.is_current {
             return Ok(());
         }
-        let matcher = Matcher::new(METRIC_NAME, MatchOp::Regex, missing.join("|"))?;
+        let matcher = Matcher::one_of(METRIC_NAME, &missing);
         let mut is_complete = true;
         for shard in source.shards.shards_of(tenant) {
             let covered = self.covered.entry(shard).or_default();

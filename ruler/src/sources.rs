@@ -291,6 +291,19 @@ impl Sources {
                 .map_err(anyhow::Error::msg)?
                 .unwrap_or_default();
             self.catalog.replace(id, Source::Builtin, &namespaces, Some(lease)).await?;
+            let replaced = |pack: Option<&(Wanted, Overrides)>| {
+                pack.map(|(_, names)| Vec::from_iter(names.keys().cloned()))
+            };
+            let mut new = replaced(pack.as_ref()).unwrap_or_default();
+            let known = replaced(tenant.pack.iter().flatten().next()).unwrap_or_default();
+            new.retain(|name| !known.contains(name));
+            if !new.is_empty() {
+                tracing::warn!(
+                    tenant = %id.id(),
+                    rules = new.join(", "),
+                    "your rules replace the built-in rules of these names; to change only some alerts, use ruler.tuning"
+                );
+            }
             (tenant.pack, tenant.has_new_pack) = (Some(pack), true);
         }
         Ok(())

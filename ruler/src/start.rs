@@ -12,7 +12,7 @@ use sextant_kv::{Lease, Leases, Store};
 use sextant_model::{ScopedTenant, TenantId};
 use sextant_process::Process;
 use sextant_proto::{QueryClient, WriteSink};
-use sextant_rule_pack::{HOURLY_OBJECTIVES, REQUESTS_GROUP};
+use sextant_rule_pack::{HOURLY_OBJECTIVES, REQUESTS_GROUP, Tuning};
 use sextant_rule_scheduler::{BuiltinRules, Scheduler, ServiceDiscovery};
 use sextant_runtime::metrics::Metrics;
 use sextant_storage_table::TableSource;
@@ -62,7 +62,17 @@ const KEYS: &[Key] = &[
         "6h",
         "How long a Kubernetes cluster may send nothing before it leaves. With 0, it leaves only by `sextant clusters retire`.",
     ),
-    Key::new("ruler.disabled_rules", Kind::Text, "", "Built-in rules and groups to leave out, as comma-separated names.").list_of_phrases(),
+    Key::new("ruler.disabled_rules", Kind::Text, "", "Built-in rules and groups to leave out, with commas between them. Each is short for an entry of `ruler.tuning` with `enabled: false`.")
+        .list_of_phrases()
+        .checked_by(|text| Tuning::default().without(text).map(drop)),
+    Key::new(
+        "ruler.tuning",
+        Kind::Text,
+        "",
+        "A YAML list of changes to the built-in alerts, such as `[{match: 'ServiceErrors{namespace=\"shop\"}', threshold: 0.01}]`. Each entry has `enabled: false`, or some of `threshold`, `for` and `severity`.",
+    )
+    .yaml()
+    .checked_by(|text| Tuning::parse(text).map(drop)),
     Key::new(
         backup::KEY_FILE,
         Kind::Text,
@@ -184,8 +194,7 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Ruler>
         config.optional("ruler.external_url").unwrap_or(&own_url).trim_end_matches('/').to_owned();
     let operator = vec![own_tenant(config)?.unrestricted()];
     let table = reader_of(operator).sources();
-    let pack = Pack::load(table, &config.list("ruler.disabled_rules"))
-        .map_err(|e| config.invalid("ruler.disabled_rules", e))?;
+    let pack = Pack::load(table, tuning(config)?).map_err(anyhow::Error::msg)?;
     let builtin = builtin(config)?;
     let agents = Agents {
         store: store.clone(),
@@ -257,6 +266,16 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Ruler>
     Ok(Ruler { store, scheduler, alertmanager, metrics, context, leases, cluster: None })
 }
 
+fn tuning(config: &Config) -> Result<Tuning> {
+    let tuning = Tuning::parse(config.text("ruler.tuning"))
+        .and_then(|tuning| tuning.without(config.text("ruler.disabled_rules")))
+        .map_err(|reason| config.invalid("ruler.tuning", reason))?;
+    for name in tuning.unused() {
+        tracing::warn!(name, "an entry of ruler.tuning or ruler.disabled_rules matches no built-in rule");
+    }
+    Ok(tuning)
+}
+
 /// The ruler that sends the operator's notifications also sends the heartbeat, because only it knows whether they are delivered.
 fn add_heartbeat(
     process: &mut Process,
@@ -319,7 +338,8 @@ async fn run(
 
 /// Lists rules, alerts and clusters, and serves the links of notifications. Queriers do this too, since clients know their address.
 pub fn serve_reads(process: &mut Process, store: Store) {
-    let reads = sextant_rule_scheduler::read_routes(store.clone(), process);
+    let reads =
+        sextant_rule_scheduler::read_routes(store.clone(), process, sextant_rule_pack::replacement_warning);
     process.routes.prometheus.push(reads);
     process.routes.prometheus.push(agents::routes(store));
     process.routes.root.push(pages::routes());

@@ -12,6 +12,8 @@ const WORKLOAD: &str = "workload";
 const ENVIRONMENT: &str = "environment";
 /// Attributes of the resource. In each list, the first present one applies.
 const WORKLOAD_KEYS: [&str; 3] = ["k8s.deployment.name", "k8s.statefulset.name", "k8s.daemonset.name"];
+/// Outside Kubernetes, it tells services of one name apart.
+const SERVICE_NAMESPACE: &str = "service.namespace";
 const ENVIRONMENT_KEYS: [&str; 2] = ["deployment.environment.name", "deployment.environment"];
 
 /// Which labels to add.
@@ -25,6 +27,7 @@ pub(crate) struct DimensionColumns<'a> {
     /// Each label, with its attribute of the span and of the resource.
     configured: Vec<(&'a str, [Values<'a>; 2])>,
     workloads: Vec<Values<'a>>,
+    service_namespaces: Values<'a>,
     environments: Vec<Values<'a>>,
 }
 
@@ -32,7 +35,7 @@ impl<'a> Dimensions<'a> {
     /// They may repeat.
     pub(crate) fn columns(self) -> impl Iterator<Item = Column> {
         let own = self.own(WORKLOAD, &WORKLOAD_KEYS).chain(self.own(ENVIRONMENT, &ENVIRONMENT_KEYS));
-        self.configured.iter().flat_map(columns_of).chain(own)
+        self.configured.iter().flat_map(columns_of).chain(own).chain([of_resource(SERVICE_NAMESPACE)])
     }
 
     pub(crate) fn read(self, find: impl Fn(Column) -> Values<'a>) -> DimensionColumns<'a> {
@@ -40,6 +43,7 @@ impl<'a> Dimensions<'a> {
         DimensionColumns {
             configured: configured.collect(),
             workloads: self.own(WORKLOAD, &WORKLOAD_KEYS).map(&find).collect(),
+            service_namespaces: find(of_resource(SERVICE_NAMESPACE)),
             environments: self.own(ENVIRONMENT, &ENVIRONMENT_KEYS).map(&find).collect(),
         }
     }
@@ -48,7 +52,7 @@ impl<'a> Dimensions<'a> {
     fn own(self, label: &str, keys: &'static [&'static str]) -> impl Iterator<Item = Column> + use<> {
         let is_added = self.configured.iter().all(|one| one.label != label);
         let keys = if is_added { keys } else { &[] };
-        keys.iter().map(|key| Column::Attribute(column::RESOURCE, (*key).into()))
+        keys.iter().copied().map(of_resource)
     }
 }
 
@@ -62,8 +66,15 @@ impl DimensionColumns<'_> {
             // The name of a pod without a controller would make a series for each pod.
             let guess = || Some(workload_of_name(pod, "")).filter(|guess| *guess != pod);
             let workload = self.workloads.iter().find_map(|column| name(column, row)).or_else(guess);
-            if let Some(workload) = workload.filter(|workload| *workload != service.name) {
-                push(WORKLOAD, workload);
+            let group = || name(&self.service_namespaces, row).filter(|_| service.namespace.is_empty());
+            match workload {
+                Some(workload) if workload != service.name => push(WORKLOAD, workload),
+                Some(_) => {}
+                None => {
+                    if let Some(group) = group() {
+                        push(WORKLOAD, truncated(&format!("{group}:{}", service.name)));
+                    }
+                }
             }
         }
         // In Kubernetes, clusters and namespaces keep environments apart.
@@ -83,6 +94,10 @@ impl DimensionColumns<'_> {
         }
         joined
     }
+}
+
+fn of_resource(key: &str) -> Column {
+    Column::Attribute(column::RESOURCE, key.into())
 }
 
 fn columns_of(dimension: &SpanDimension) -> [Column; 2] {

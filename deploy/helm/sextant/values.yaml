@@ -211,6 +211,8 @@ alerting:
   builtinRules: auto
   # Names of built-in rules to leave out.
   disabledRules: []
+  # Changes to the built-in alerts (docs/alert/tuning.md), such as {match: '{namespace="sandbox"}', enabled: false}.
+  tuning: []
   # Base URL of the links in notifications. Defaults to the Ingress, or else to the service's address, which works only inside the cluster.
   externalUrl: ""
   # An outside service that pages you when Sextant's requests stop, such as after the loss of its node (docs/alert/alerting.md#the-heartbeat).

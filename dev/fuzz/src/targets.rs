@@ -35,6 +35,7 @@ pub const TARGETS: &[Target] = targets! {
     dashboard_queries, "querier/usage", sextant_querier_usage::fuzz_mentions;
     dashboard_upload, "ui/dashboards", sextant_dashboards::fuzz_upload;
     diagnosis_sources, "diagnosis/sources/src", sextant_sources::fuzz_sources;
+    rule_tuning, "ruler/pack/src/tuning.rs", sextant_rule_pack::fuzz_tuning;
     ebpf_links, "proto/links", sextant_links::fuzz_exchange;
     ebpf_protocols, "ebpf/protocols", sextant_ebpf_protocols::fuzz::fuzz_connection;
     ebpf_routes, "ebpf/protocols", sextant_ebpf_protocols::fuzz::fuzz_patterns;

@@ -64,6 +64,11 @@ impl<'a> Directory<'a> {
         }
     }
 
+    /// Whether a Service or a workload has this name.
+    pub fn has_name(&self, namespace: &str, name: &str) -> bool {
+        self.cluster.service_at(namespace, name).is_some() || self.cluster.named(namespace, name).is_some()
+    }
+
     /// The namespace of the only workload with this name.
     pub fn home_of(&self, name: &str) -> Option<&str> {
         let mut named = self.cluster.workloads.keys().filter(|id| id.name == name);

@@ -19,6 +19,11 @@ impl Outcomes {
         self.requests == 0.0 && calls.successes() > 0.0
     }
 
+    /// Whether the outcome of most requests is not known.
+    pub fn is_blind(&self) -> bool {
+        self.unknown > crate::Standing::UNKNOWN_SHARE_MAX * self.requests
+    }
+
     /// The `calls` that failed because the server was down, and that its own counts therefore lack.
     pub fn unanswered(&self, calls: &Self) -> f64 {
         // Its own metrics may be sampled or incomplete. The failures then shrink like the successes.

@@ -7,7 +7,8 @@ use sextant_model::place::Part;
 
 use crate::{
     COLLECTOR, End, Kind, SPANS, Source, Split, View,
-    text::{joined, looked_up, replaced},
+    end::{HOST_GROUP, NAMESPACE_GROUP, TRAILING_WORDS},
+    text::{joined, listed, looked_up, replaced},
 };
 
 /// The labels of a workload's request series.
@@ -16,13 +17,17 @@ pub const IDENTITY: &str = "cluster, namespace, environment, workload, service";
 pub const SERVICE_WORKLOADS: &str = "sextant:service_workload:info";
 /// Recorded for each Kubernetes Service that is not named after a workload.
 pub const HOST_WORKLOADS: &str = "sextant:host_workload:info";
+/// Recorded for each Service and workload, with `NAMESPACE-NAME` as `joined` and its host name as `host`.
+pub const JOINED_NAMES: &str = "sextant:joined_name:info";
+/// Recorded for each workload whose pages are turned off.
+pub const MUTED_WORKLOADS: &str = "sextant:workload_muted:info";
 /// Recorded for each pod.
 pub const POD_WORKLOADS: &str = "sextant:pod_workload:info";
 /// The pods whose direct owner is their workload. Unlike a Deployment's, their names do not give it away.
 const CONTROLLED_PODS: &str = r#"kube_pod_info{created_by_kind=~"StatefulSet|DaemonSet"}"#;
 const TRACED_SERVICES: &str = "sextant:service_outcomes:rate5m";
 
-const ENVIRONMENTS: [&str; 2] = ["deployment_environment_name", "deployment_environment"];
+const ENVIRONMENTS: [&str; 2] = ["deployment.environment.name", "deployment.environment"];
 /// The first of some joined values. Istio and Micrometer have words for an absent one.
 const FIRST_VALUE: &str = "(?:(?:unknown|none)?(?:;|$))*([^;]*).*";
 /// The pod of a Deployment.
@@ -30,6 +35,22 @@ const GENERATED_NAME: &str = "(.+)-[^-]{8,10}-[^-]{5}";
 const PORT: &str = "(?::[0-9]+)?";
 /// These look like `SERVICE` or `SERVICE.NAMESPACE`.
 const OUTSIDE: &str = r"(?:localhost|[^.]+\.(?:com|io|net|org))";
+
+/// The expression of [`JOINED_NAMES`].
+pub fn joined_names() -> String {
+    let workloads = joined(
+        &format!("group by (cluster, namespace, workload) ({POD_WORKLOADS})"),
+        "service",
+        &["workload"],
+    );
+    let names = format!(
+        "group by (cluster, namespace, service) (kube_service_info or {HOST_WORKLOADS} or {workloads})"
+    );
+    let named = format!(
+        r#"label_join(label_join({names}, "joined", "-", "namespace", "service"), "host", ".", "service", "namespace")"#
+    );
+    replaced(&named, "host", "$1.svc", "host", "(.+)")
+}
 
 /// Adds labels to a query.
 struct Steps<'a> {
@@ -69,16 +90,42 @@ impl Steps<'_> {
     }
 
     /// An SDK's series may have their place only on `target_info`.
-    fn read_target_info(&mut self, history: &str) -> [String; 3] {
-        let [namespaces, pods] = [Part::Namespace, Part::Pod].map(Part::subject_labels);
-        let labels = [namespaces, pods, ENVIRONMENTS].concat().join(", ");
+    fn read_target_info(&mut self, row: &Source, history: &str) -> [String; 3] {
+        let [namespaces, pods, environments] =
+            [Part::Namespace.attributes(), Part::Pod.attributes(), ENVIRONMENTS]
+                .map(|names| names.map(|name| row.attribute(name)));
+        let labels = listed([&namespaces, &pods, &environments].into_iter().flatten());
         let query =
             format!("group by (cluster, job, instance, {labels}) (last_over_time(target_info[{history}]))");
         let mut info = Steps { query, prefix: self.prefix };
-        let found = [("info_namespace", namespaces), ("info_pod", pods), ("info_environment", ENVIRONMENTS)]
-            .map(|(name, from)| info.first(name, &from));
+        let found = [("info_namespace", namespaces), ("info_pod", pods), ("info_environment", environments)]
+            .map(|(name, from)| info.first(name, &texts(&from)));
         self.query = looked_up(&self.query, "cluster, job, instance", &found.join(", "), &info.query);
         found
+    }
+
+    /// Turns a proxy's name for a Service into its host name, as [`End::host_name`] does.
+    fn read_pattern(&mut self, host: &str, end: &End, view: &View<'_>) {
+        let Some(pattern) = &end.pattern else { return };
+        let place =
+            if end.has_joined_hosts() { String::new() } else { format!(".${{{NAMESPACE_GROUP}}}.svc") };
+        self.query = replaced(&self.query, host, &format!("${{{HOST_GROUP}}}{place}"), host, &pattern.text);
+        if !end.has_joined_hosts() {
+            return;
+        }
+        let known = match view.needs_no_ruler {
+            true => joined_names(),
+            false => format!("last_over_time({JOINED_NAMES}[{}])", view.window.history()),
+        };
+        let mut hosts = Vec::new();
+        for words in TRAILING_WORDS {
+            let key = self.extract("joined", host, &format!("(.+)(?:-[^-]+){{{words}}}"));
+            let found = self.label(&format!("host{words}"));
+            let table = joined(&joined(&known, &key, &["joined"]), &found, &["host"]);
+            self.query = looked_up(&self.query, &format!("cluster, {key}"), &found, &table);
+            hosts.push(found);
+        }
+        self.first("host", &[&texts(&hosts)[..], &[host]].concat());
     }
 
     /// Returns the labels of a host that is in the cluster, of its Service and of that one's namespace.
@@ -94,21 +141,21 @@ impl Steps<'_> {
 
 impl Source {
     /// The labels that [`Self::identified`] reads, other than the cluster.
-    pub(crate) fn identifying_labels(&self, view: &View<'_>) -> Vec<&str> {
-        let server = self.server();
+    pub(crate) fn identifying_labels(&self, view: &View<'_>) -> Vec<String> {
+        let (server, environments) = (self.server(), ENVIRONMENTS.map(|name| self.attribute(name)));
         let mut labels = Vec::from_iter(server.labels());
         match self.client() {
             Some(client) if view.split == Split::Caller => labels.extend(client.labels()),
             Some(client) if !server.host.is_empty() => labels.extend(texts(&client.namespace)),
             Some(_) => {}
-            None if self.is_scraped() => labels.extend(ENVIRONMENTS),
+            None if self.is_scraped() => labels.extend(texts(&environments)),
             None => labels.extend(["workload", "environment"]),
         }
         if self.is_scraped() {
             labels.extend(["job", "instance"]);
         }
         labels.retain(|label| Some(*label) != server.cluster.as_deref());
-        labels
+        labels.into_iter().map(str::to_owned).collect()
     }
 
     /// Sums series by their [`IDENTITY`] and some `kept` labels. They must have the label `cluster`.
@@ -172,12 +219,13 @@ impl Source {
     fn name_scraped_end(&self, steps: &mut Steps<'_>, end: &End, view: &View<'_>) -> [String; 3] {
         let history = view.window.history();
         let [info_namespace, info_pod, info_environment] = match end.is_target {
-            true => steps.read_target_info(&history),
+            true => steps.read_target_info(self, &history),
             false => ["info_namespace", "info_pod", "info_environment"].map(|name| steps.label(name)),
         };
         let (mut namespaces, mut names) = (texts(&end.namespace), Vec::new());
         namespaces.push(&info_namespace);
         let (host, near) = (steps.first("host", &texts(&end.host)), steps.label("near"));
+        steps.read_pattern(&host, end, view);
         let [inside, host_service, host_namespace] = match end.host.is_empty() {
             true => Default::default(),
             false => steps.read_host(&host, end.name.is_empty()),
@@ -191,7 +239,8 @@ impl Source {
         }
         let namespace = steps.first("namespace", &namespaces);
         if self.side == Kind::Service {
-            steps.first("environment", &[ENVIRONMENTS[0], ENVIRONMENTS[1], &info_environment]);
+            let [current, former] = ENVIRONMENTS.map(|name| self.attribute(name));
+            steps.first("environment", &[&current, &former, &info_environment]);
         }
 
         let mut name = steps.first("name", &texts(&end.name));
@@ -199,7 +248,7 @@ impl Source {
             // Its `job` may be `NAMESPACE/NAME`.
             name = steps.extract("name", &name, ".*/(.*)");
         }
-        let mut owners = Vec::new();
+        let (mut owners, mut grouped) = (Vec::new(), Vec::new());
         if end.pod.is_empty() {
             names.push(name.clone());
         } else {
@@ -212,6 +261,14 @@ impl Source {
             }
             owners.push(steps.look_up("owner", &pod, &pods, "pod", "workload"));
             let deployment = steps.extract("deployment", &pod, GENERATED_NAME);
+            if self.is_otlp && (end.is_target || self.name == COLLECTOR) {
+                // Outside Kubernetes, `service.namespace` tells services apart. Span metrics name their workload likewise.
+                let label = steps.label("grouped");
+                steps.query = joined(&steps.query, &label, &[&namespace, &pod, "job"]);
+                steps.query = replaced(&steps.query, &label, "$1:$2", &label, ";;([^/]+)/(.+)");
+                steps.query = replaced(&steps.query, &label, "", &label, ".*;.*");
+                grouped.push(label);
+            }
             // A target's labels are only hints, and the Collector names a service.
             names.extend(if end.is_target || self.name == COLLECTOR {
                 [deployment, name.clone(), pod]
@@ -240,6 +297,7 @@ impl Source {
                 "workload",
             ));
         }
+        owners.splice(..0, grouped.clone());
         owners.push(guess);
         let workload = steps.first("workload", &texts(&owners));
         if [SPANS, COLLECTOR].contains(&&*self.name) {
@@ -253,7 +311,11 @@ impl Source {
             "workload",
             "service",
         );
-        let service = steps.first("service", &[&of_spans, &workload]);
+        let own = grouped.first().map(|label| steps.extract("ungrouped", label, "[^:]+:(.+)"));
+        let service = steps.first(
+            "service",
+            &Vec::from_iter([&*of_spans].into_iter().chain(own.as_deref()).chain([&*workload])),
+        );
         [namespace, workload, service]
     }
 }

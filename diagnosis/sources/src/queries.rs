@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 
 use sextant_model::place::Part;
 
-use crate::{End, Source, Window, table::Selector, text::labelled};
+use crate::{
+    End, Source, Window,
+    selector::Selector,
+    text::{label_name, labelled, selected},
+};
 
 pub(crate) const SECOND: i64 = 1_000_000_000;
 
@@ -66,7 +70,9 @@ impl Source {
     pub fn places(&self, cluster: &str, namespaces: Option<&str>) -> Vec<String> {
         let common = Self::collected_in(cluster);
         let in_cluster = |end: &End| {
-            end.cluster.as_ref().map_or_else(String::new, |label| format!(", {label}=~{cluster}"))
+            end.cluster
+                .as_ref()
+                .map_or_else(String::new, |label| format!(", {}=~{cluster}", label_name(label)))
         };
         if namespaces.is_none() && self.ends().all(|end| end.cluster.is_none()) {
             return vec![common];
@@ -77,7 +83,7 @@ impl Source {
         let (mut places, mut nowhere) = (Vec::new(), common.clone());
         for end in self.ends() {
             let mut own = in_cluster(end);
-            for label in &end.namespace {
+            for label in end.namespace.iter().map(|name| label_name(name)) {
                 places.extend(
                     exclusions.iter().map(|other| format!("{common}{own}, {label}=~{namespaces}{other}")),
                 );
@@ -85,8 +91,9 @@ impl Source {
             }
             nowhere += &own;
             if let [label] = &end.namespace[..] {
-                exclusions = vec![format!(", {label}!~{namespaces}")];
-                exclusions.extend(end.cluster.iter().map(|label| format!(", {label}!~{cluster}")));
+                exclusions = vec![format!(", {}!~{namespaces}", label_name(label))];
+                exclusions
+                    .extend(end.cluster.iter().map(|label| format!(", {}!~{cluster}", label_name(label))));
             }
         }
         // Series that do not say where they belong may belong here.
@@ -147,8 +154,11 @@ impl Source {
     }
 
     fn unless_replaced(&self, query: String, selection: &Selection) -> String {
-        let Some(metric) = &self.unless else { return query };
-        let newer = either(selection.alternatives.iter().map(|place| format!("{metric}{{{place}}}")));
+        if self.unless.is_none() {
+            return query;
+        }
+        let in_places = |metric| selection.alternatives.iter().map(move |place| selected(metric, place));
+        let newer = either(self.replacements().flat_map(in_places));
         format!("{query} unless on (job, instance) {newer}")
     }
 
@@ -169,13 +179,12 @@ impl Source {
 
     /// A selector for the row's series of a metric. `more` is empty or begins with a comma.
     pub(crate) fn select(&self, metric: &str, place: &str, more: &str) -> String {
-        let matchers = format!("{place}{}{more}", self.matchers.matchers);
-        format!("{metric}{{{}}}", matchers.trim_start_matches(", "))
+        selected(metric, &format!("{place}{}{}{more}", self.matchers.matchers(), self.without_usual_probes()))
     }
 
     /// The change of the series that count the selected requests.
     pub(crate) fn counted(&self, selector: &Selector, place: &str, change: Change<'_>) -> String {
-        let changed = |metric: &str| change(&self.select(metric, place, &selector.matchers));
+        let changed = |metric: &str| change(&self.select(metric, place, &selector.matchers()));
         match (selector.metric.as_ref().or(self.count.as_ref()), &self.duration) {
             (Some(metric), _) => changed(metric),
             (None, Some(native)) if self.is_native => format!("histogram_count({})", changed(native)),
@@ -192,7 +201,19 @@ impl Source {
         Some(match quantity {
             Quantity::Requests => vec![count(&Selector::default())],
             Quantity::Failures => self.failures.iter().map(count).collect(),
-            Quantity::Unknown => self.unknown.iter().map(count).collect(),
+            Quantity::Unknown if self.known_if.is_empty() => self.unknown.iter().map(count).collect(),
+            Quantity::Unknown => {
+                let proofs = either(self.known_if.iter().map(|one| self.counted(one, place, &str::to_owned)));
+                // A process shows it for all its series, and for its replicas, which may never have failed.
+                let cluster = Part::Cluster.labels().join(", ");
+                let service = self.target.namespace.iter().chain(&self.target.name);
+                let service = Vec::from_iter(service.map(|name| label_name(name))).join(", ");
+                let unproven = |one| {
+                    let own = format!("{} unless on ({cluster}, job, instance) {proofs}", count(one));
+                    format!("({own} unless on ({cluster}, {service}) {proofs})")
+                };
+                self.unknown.iter().map(unproven).collect()
+            }
             Quantity::Duration if self.is_native => vec![format!("histogram_sum({})", duration("")?)],
             Quantity::Duration => vec![duration("_sum")?],
             Quantity::Bucket if self.is_native => {

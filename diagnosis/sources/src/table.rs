@@ -6,9 +6,9 @@ use std::{
 };
 
 use serde::Deserialize;
-use sextant_model::{
-    METRIC_NAME, is_valid_label_name, is_valid_legacy_metric_name, place::Part, quote::quote,
-};
+use sextant_model::{METRIC_NAME, Matcher, is_valid_label_name, is_valid_legacy_metric_name, quote::quote};
+
+use crate::{End, PROBE_ROUTES, probes, selector::Selector};
 
 /// The sources that some rules treat specially: Sextant's own span metrics, and those of the OpenTelemetry Collector.
 pub const SPANS: &str = "spans";
@@ -19,24 +19,34 @@ const ROWS_MAX: usize = 32;
 /// Of each list in a row.
 const ITEMS_MAX: usize = 8;
 
+/// The variables of the built-in table. gRPC, Connect and Dubbo blame the server for the first codes, and not for the second.
+const VARIABLES: [(&str, &str); 3] = [
+    (
+        "$FAULTS",
+        "(?i:unknown|deadline_exceeded|unimplemented|internal|unavailable|data_loss|server_[a-z_]+|service_error)|2|4|1[2-5]",
+    ),
+    (
+        "$OTHERS",
+        "(?i:ok|cancell?ed|invalid_argument|not_found|already_exists|permission_denied|resource_exhausted|failed_precondition|aborted|out_of_range|unauthenticated|bad_request)|[0135-9]|1[016]",
+    ),
+    ("$PROBES", probes::USUAL),
+];
+
 static BUILTIN: LazyLock<Table> = LazyLock::new(|| {
-    let mut rows = parse(include_str!("builtin.yaml")).expect("the built-in table is valid");
-    for server in rows.iter_mut().filter(|row| row.name == COLLECTOR).flat_map(|row| &mut row.server) {
-        server.namespace.clone_from(&TARGET.namespace);
+    let text = VARIABLES
+        .iter()
+        .fold(include_str!("builtin.yaml").to_owned(), |text, (name, value)| text.replace(name, value));
+    let mut rows = Vec::<Source>::new();
+    for mut row in parse(&text).expect("the built-in table is valid").into_iter().flat_map(Source::forms) {
+        if let Some(server) = row.server.as_mut().filter(|_| row.name == COLLECTOR) {
+            server.namespace.clone_from(&row.target.namespace);
+        }
+        // Micrometer's names in seconds are the same whether it is scraped or sends OTLP.
+        if !row.has_other_unit || rows.iter().all(|earlier| earlier.duration != row.duration) {
+            rows.push(row);
+        }
     }
     Table(rows.into())
-});
-
-/// The labels with which scrapers and SDKs identify the process that has a metric.
-static TARGET: LazyLock<End> = LazyLock::new(|| {
-    let labels = |names: &str| names.split(' ').map(str::to_owned).collect();
-    End {
-        namespace: Part::Namespace.subject_labels().map(str::to_owned).into(),
-        pod: Part::Pod.subject_labels().map(str::to_owned).into(),
-        name: labels("k8s_deployment_name deployment statefulset service_name application app service job"),
-        is_target: true,
-        ..End::default()
-    }
 });
 
 /// The metrics that count requests and queued messages. The default has the built-in rows.
@@ -53,7 +63,7 @@ pub struct Source {
     pub(crate) count: Option<String>,
     pub(crate) duration: Option<String>,
     #[serde(default)]
-    unit: Unit,
+    pub(crate) unit: Unit,
     #[serde(default, rename = "match")]
     pub(crate) matchers: Selector,
     /// A metric that replaces this row in the processes that have it.
@@ -62,20 +72,37 @@ pub struct Source {
     pub(crate) failures: Vec<Selector>,
     #[serde(default)]
     pub(crate) unknown: Vec<Selector>,
+    /// The failures of a process that labels only those. Once it has such a series, its other requests are not `unknown`.
+    #[serde(default)]
+    pub(crate) known_if: Vec<Selector>,
     /// The failures that are the caller's own fault.
     #[serde(default)]
     pub(crate) mistakes: Vec<Selector>,
     /// The failures of calls that never reached the server.
     #[serde(default)]
     pub(crate) unreachable: Vec<Selector>,
-    client: Option<End>,
-    server: Option<End>,
+    pub(crate) client: Option<End>,
+    pub(crate) server: Option<End>,
+    /// Stands for an end that is omitted.
+    #[serde(skip)]
+    pub(crate) target: End,
     /// Labels by the name of their dimension.
     #[serde(default)]
     pub dimensions: BTreeMap<String, String>,
     /// Whether `duration` is read as a native histogram.
     #[serde(skip)]
     pub is_native: bool,
+    #[serde(skip)]
+    pub(crate) is_otlp: bool,
+    /// Whether OTLP's names are not escaped.
+    #[serde(skip)]
+    pub(crate) keeps_dots: bool,
+    /// Whether `unit` is not that of its convention.
+    #[serde(skip)]
+    pub has_other_unit: bool,
+    /// Whether the tenant has [`PROBE_ROUTES`].
+    #[serde(skip)]
+    pub(crate) has_stated_probes: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -88,36 +115,19 @@ pub enum Kind {
     Backlog,
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Unit {
+pub(crate) enum Unit {
     #[default]
     Seconds,
     Milliseconds,
     Microseconds,
 }
 
-/// The labels that identify a client or a server. In each list, the first one with a value applies.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct End {
-    pub cluster: Option<String>,
-    /// A mesh has its own names for clusters, so this matters only if it differs between the ends.
-    pub mesh_cluster: Option<String>,
-    pub namespace: Vec<String>,
-    pub name: Vec<String>,
-    pub pod: Vec<String>,
-    pub host: Vec<String>,
-    #[serde(skip)]
-    pub is_target: bool,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(try_from = "String")]
-pub(crate) struct Selector {
-    pub metric: Option<String>,
-    /// Each begins with a comma.
-    pub matchers: String,
+impl Unit {
+    pub(crate) fn name(self) -> &'static str {
+        ["seconds", "milliseconds", "microseconds"][self as usize]
+    }
 }
 
 impl Default for Table {
@@ -134,7 +144,7 @@ impl Table {
             return Err(format!("there are {} rows, but the limit is {ROWS_MAX}", own.len()));
         }
         let builtin = BUILTIN.0.iter().filter(|row| own.iter().all(|other| other.name != row.name));
-        Ok(Self(own.iter().chain(builtin).cloned().collect()))
+        Ok(Self(own.iter().cloned().flat_map(Source::forms).chain(builtin.cloned()).collect()))
     }
 
     pub fn rows(&self) -> &[Source] {
@@ -145,14 +155,14 @@ impl Table {
     pub fn markers(&self) -> BTreeSet<String> {
         let natives = self.0.iter().filter(|row| row.is_scraped()).flat_map(|row| row.duration.clone());
         let all = BTreeSet::from_iter(natives.chain(self.0.iter().map(Source::counter)));
-        self.counting(&all.iter().map(String::as_str).collect()).iter().map(Source::marker).collect()
+        let rows = self.counting(&all.iter().map(String::as_str).collect());
+        rows.iter().map(Source::marker).chain([PROBE_ROUTES.to_owned()]).collect()
     }
 
     /// The [present](Self::present) rows that count the requests of servers. It omits the calls that a service's row counts too.
     pub fn counting(&self, metrics: &BTreeSet<&str>) -> Vec<Source> {
         let is_repeated = |row: &Source| {
-            let services = self.0.iter().filter(|other| other.side == Kind::Service);
-            services.map(Source::series).any(|series| series == row.series())
+            self.0.iter().any(|other| other.side == Kind::Service && other.series() == row.series())
         };
         let mut rows = self.present(metrics);
         rows.retain(|row| row.side == Kind::Service || (row.side == Kind::Client && !is_repeated(row)));
@@ -161,8 +171,9 @@ impl Table {
 
     /// The position of a row's source in the order of preference. A native histogram precedes its classic twin.
     pub fn rank(&self, row: &Source) -> i32 {
-        let position = self.0.iter().position(|other| other.name == row.name).unwrap_or(0);
-        2 * position as i32 - i32::from(row.is_native)
+        let earlier =
+            BTreeSet::from_iter(self.0.iter().map(|other| &other.name).take_while(|name| **name != row.name));
+        4 * earlier.len() as i32 + 2 * i32::from(row.has_other_unit) - i32::from(row.is_native)
     }
 
     /// A matcher for the metrics that show which rows have data.
@@ -170,7 +181,8 @@ impl Table {
         let rows = self.0.iter().filter(|row| !row.is_always_read());
         let names: BTreeSet<_> =
             rows.flat_map(|row| row.duration.iter().cloned().chain([row.counter()])).collect();
-        format!("{METRIC_NAME}=~{}", quote(&Vec::from_iter(names).join("|")))
+        let names = names.iter().map(String::as_str).chain([PROBE_ROUTES]);
+        format!("{METRIC_NAME}=~{}", quote(&Vec::from_iter(names.map(regex::escape)).join("|")))
     }
 
     /// The rows that may have data, if only these of the [`Self::signs`] exist.
@@ -185,6 +197,10 @@ impl Table {
                 present.push(row.clone());
             }
         }
+        // Spans have the kubelet's user agent instead, and no probe passes a proxy that names its servers by host.
+        for row in present.iter_mut().filter(|row| row.is_scraped() && row.server().host.is_empty()) {
+            row.has_stated_probes = metrics.contains(PROBE_ROUTES);
+        }
         present
     }
 }
@@ -193,11 +209,11 @@ impl Source {
     /// `None` unless the row is about edges.
     pub fn client(&self) -> Option<&End> {
         let is_edge = matches!(self.side, Kind::Client | Kind::Server | Kind::Queue);
-        is_edge.then(|| self.client.as_ref().unwrap_or(&TARGET))
+        is_edge.then(|| self.client.as_ref().unwrap_or(&self.target))
     }
 
     pub fn server(&self) -> &End {
-        self.server.as_ref().unwrap_or(&TARGET)
+        self.server.as_ref().unwrap_or(&self.target)
     }
 
     pub fn ends(&self) -> impl Iterator<Item = &End> {
@@ -231,7 +247,12 @@ impl Source {
 
     /// The name under which its requests compete with those of other sources.
     pub fn source(&self) -> String {
-        format!("{}{}", self.name, if self.is_native { "-native" } else { "" })
+        let parts = [
+            Some(&*self.name),
+            self.has_other_unit.then(|| self.unit.name()),
+            self.is_native.then_some("native"),
+        ];
+        Vec::from_iter(parts.into_iter().flatten()).join("-")
     }
 
     /// The metric that shows that it has data.
@@ -251,10 +272,15 @@ impl Source {
 
     /// Every metric that its queries may name.
     pub fn metrics(&self) -> BTreeSet<String> {
-        let named = self.selectors().map(|selector| &selector.metric).chain([&self.count, &self.unless]);
+        let named = self.selectors().map(|selector| &selector.metric).chain([&self.count]);
         let suffixes = ["", "_bucket", "_count", "_sum"];
         let durations = self.duration.iter().flat_map(|name| suffixes.map(|end| format!("{name}{end}")));
-        named.flatten().cloned().chain(durations).collect()
+        named.flatten().cloned().chain(durations).chain(self.replacements().map(str::to_owned)).collect()
+    }
+
+    /// The metrics of `unless`. A histogram may be native.
+    pub(crate) fn replacements(&self) -> impl Iterator<Item = &str> {
+        self.unless.iter().flat_map(|name| [name.as_str()].into_iter().chain(name.strip_suffix("_count")))
     }
 
     /// Whether it may name servers that are no workloads, such as databases and other companies' hosts.
@@ -263,11 +289,15 @@ impl Source {
     }
 
     fn selectors(&self) -> impl Iterator<Item = &Selector> {
-        [&self.failures, &self.unknown, &self.mistakes, &self.unreachable].into_iter().flatten()
+        self.lists().into_iter().flatten()
     }
 
-    fn series(&self) -> (String, &str) {
-        (self.counter(), &self.matchers.matchers)
+    fn lists(&self) -> [&Vec<Selector>; 5] {
+        [&self.failures, &self.unknown, &self.known_if, &self.mistakes, &self.unreachable]
+    }
+
+    fn series(&self) -> (Option<&String>, &[Matcher]) {
+        (self.count.as_ref().or(self.duration.as_ref()), &self.matchers.parts)
     }
 
     pub fn counter(&self) -> String {
@@ -280,24 +310,24 @@ impl Source {
         let selectors = || self.selectors();
         let metrics =
             [&self.count, &self.duration, &self.unless].into_iter().chain(selectors().map(|s| &s.metric));
-        if let Some(name) = metrics.flatten().find(|name| !is_valid_legacy_metric_name(name)) {
+        let escaped = |name: &str| name.replace('.', "_");
+        if let Some(name) = metrics.flatten().find(|name| !is_valid_legacy_metric_name(&escaped(name))) {
             return Err(format!("{name:?} is not a metric name"));
         }
-        let mut labels =
-            self.ends().flat_map(End::labels).chain(self.dimensions.values().map(String::as_str));
-        if let Some(name) = labels.find(|name| !is_valid_label_name(name)) {
+        let matched =
+            selectors().chain([&self.matchers]).flat_map(|selector| &selector.parts).map(|part| &part.name);
+        let others = self.dimensions.values().chain(matched).map(String::as_str);
+        let mut labels = self.ends().flat_map(End::labels).chain(others);
+        if let Some(name) = labels.find(|name| !is_valid_label_name(&escaped(name))) {
             return Err(format!("{name:?} is not a label name"));
         }
         let lists =
             self.ends().flat_map(|end| [&end.namespace, &end.name, &end.pod, &end.host]).map(Vec::len);
-        if lists
-            .chain([&self.failures, &self.unknown, &self.mistakes, &self.unreachable].map(Vec::len))
-            .chain([self.dimensions.len()])
-            .any(|n| n > ITEMS_MAX)
-        {
+        if lists.chain(self.lists().map(Vec::len)).chain([self.dimensions.len()]).any(|n| n > ITEMS_MAX) {
             return Err(format!("a list may have at most {ITEMS_MAX} items"));
         }
         let is_backlog = self.side == Kind::Backlog;
+        let stated = || self.client.iter().chain(&self.server);
         let is_nameless = |end: &End| end.name.is_empty() && end.pod.is_empty() && end.host.is_empty();
         let is_more_than_a_gauge = self.duration.is_some()
             || selectors().next().is_some()
@@ -311,48 +341,12 @@ impl Source {
                 "only the side `client` has `mistakes` and `unreachable`",
             ),
             (self.client.is_some() && self.client().is_none(), "this side has no `client`"),
-            (
-                self.client().is_some() && self.ends().all(|end| end.is_target),
-                "it needs `client` or `server`",
-            ),
-            (
-                !is_backlog && self.ends().any(is_nameless),
-                "`client` and `server` need `name`, `pod` or `host`",
-            ),
+            (self.client().is_some() && stated().next().is_none(), "it needs `client` or `server`"),
+            (!is_backlog && stated().any(is_nameless), "`client` and `server` need `name`, `pod` or `host`"),
+            (stated().any(|end| end.pattern.is_some() && end.host.is_empty()), "`pattern` needs `host`"),
             (is_backlog && is_more_than_a_gauge, "a backlog has only a `count` and the dimension `queue`"),
         ];
         mistakes.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, text)| Err(text.to_owned()))
-    }
-}
-
-impl End {
-    pub fn labels(&self) -> impl Iterator<Item = &str> {
-        let lists = [&self.namespace, &self.name, &self.pod, &self.host].into_iter().flatten();
-        lists.chain(&self.cluster).chain(&self.mesh_cluster).map(String::as_str)
-    }
-}
-
-impl TryFrom<String> for Selector {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        // PromQL rejects a selector that would match any metric.
-        let is_named = !text.trim_start().starts_with('{');
-        let text = if is_named { text } else { format!("any{text}") };
-        let mut selector = Self::default();
-        for matcher in
-            sextant_promql::parse_metric_selector(&text).map_err(|e| format!("invalid selector: {e}"))?
-        {
-            if matcher.name == METRIC_NAME && selector.metric.is_none() {
-                selector.metric = Some(matcher.value);
-            } else if matcher.name != METRIC_NAME && is_valid_label_name(&matcher.name) {
-                selector.matchers += &format!(", {}{}{}", matcher.name, matcher.op, quote(&matcher.value));
-            } else {
-                return Err(format!("a selector cannot match the label {:?}", matcher.name));
-            }
-        }
-        selector.metric.take_if(|_| !is_named);
-        Ok(selector)
     }
 }
 

@@ -8,9 +8,10 @@ use sextant_model::{place::Part, quote::quote};
 
 use crate::{
     COLLECTOR, End, HOST_WORKLOADS, Kind, Quantity, SERVICE_WORKLOADS, SPANS, Source,
+    probes::{self, SUSPECT},
     queries::Change,
-    table::Selector,
-    text::{joined, labelled, replaced},
+    selector::Selector,
+    text::{joined, label_name, labelled, listed, replaced, selected},
 };
 
 /// A series is new if it had no sample for this long. It bridges a missed scrape at an interval of five minutes.
@@ -168,16 +169,17 @@ impl Source {
     /// A quantity may be absent instead of zero.
     pub fn counts(&self, view: &View<'_>) -> String {
         let status = self.status_code(view);
-        self.summed(view, &[&["quantity"][..], status].concat(), &|by, place, change| {
+        self.summed(view, &["quantity"], &|by, place, change| {
             let of = |selectors: &[Selector]| {
                 Vec::from_iter(selectors.iter().map(|selector| self.counted(selector, place, change)))
             };
+            let terms = |quantity| self.terms(quantity, place, change).unwrap_or_default();
             let (all, units) = (of(&[Selector::default()]), self.units_per_second());
             let quantities = [
                 ("requests", all.clone()),
                 ("failures", of(&self.failures)),
-                ("unknown", if self.knows_outcome() { of(&self.unknown) } else { all }),
-                ("seconds", self.terms(Quantity::Duration, place, change).unwrap_or_default()),
+                ("unknown", if self.knows_outcome() { terms(Quantity::Unknown) } else { all }),
+                ("seconds", terms(Quantity::Duration)),
                 ("mistakes", of(&self.mistakes)),
                 ("unreachable", of(&self.unreachable)),
             ];
@@ -185,8 +187,7 @@ impl Source {
                 self.has(name) && view.quantities.is_none_or(|wanted| wanted.contains(name))
             });
             let sums = wanted.map(|(name, terms)| {
-                let by =
-                    if name == "requests" { [&[by][..], status].concat().join(", ") } else { by.to_owned() };
+                let by = if name == "requests" { format!("{by}{status}") } else { by.to_owned() };
                 let scale =
                     if name == "seconds" && units > 1.0 { format!(" / {units}") } else { String::new() };
                 labelled(&format!("sum by ({by}) ({}){scale}", terms.join(" or ")), "quantity", name)
@@ -225,10 +226,9 @@ impl Source {
         let (duration, cases) = (self.duration()?, self.timed_cases(view)?);
         let status = self.status_code(view);
         let metric = format!("{duration}{}", if self.is_native { "" } else { "_bucket" });
-        let query = self.summed(view, &[&["le"][..], status].concat(), &|by, place, change| {
+        let query = self.summed(view, &["le"], &|by, place, change| {
             let place = &format!("{place}{}", view.matchers);
-            let (by, series) =
-                ([&[by][..], status].concat().join(", "), self.union(&metric, &cases, place, change));
+            let (by, series) = (format!("{by}{status}"), self.union(&metric, &cases, place, change));
             if !self.is_native {
                 return format!("sum by ({by}, le) ({series})");
             }
@@ -253,28 +253,39 @@ impl Source {
         let duration = self.duration().filter(|_| self.is_native || !self.is_scraped())?;
         let cases = self.timed_cases(view)?;
         let status = self.status_code(view);
-        Some(self.summed(view, status, &|by, place, change| {
+        Some(self.summed(view, &[], &|by, place, change| {
             let series = self.union(duration, &cases, &format!("{place}{}", view.matchers), change);
-            format!("sum by ({}) ({series})", [&[by][..], status].concat().join(", "))
+            format!("sum by ({by}{status}) ({series})")
         }))
     }
 
     /// Alternative matchers for the durations of a view. A separate counter of failures has none.
-    fn timed_cases(&self, view: &View<'_>) -> Option<Vec<&str>> {
+    fn timed_cases(&self, view: &View<'_>) -> Option<Vec<String>> {
         if !view.is_of_failures {
-            return Some(vec![""]);
+            return Some(vec![String::new()]);
         }
         let own = self.failures.iter().filter(|selector| selector.metric.is_none());
-        Some(Vec::from_iter(own.map(|selector| &*selector.matchers))).filter(|cases| !cases.is_empty())
+        Some(Vec::from_iter(own.map(Selector::matchers))).filter(|cases| !cases.is_empty())
     }
 
-    fn union(&self, metric: &str, cases: &[&str], place: &str, change: Change<'_>) -> String {
+    fn union(&self, metric: &str, cases: &[String], place: &str, change: Change<'_>) -> String {
         Vec::from_iter(cases.iter().map(|case| change(&self.select(metric, place, case)))).join(" or ")
     }
 
-    fn status_code(&self, view: &View<'_>) -> &'static [&'static str] {
-        let has_label = self.side == Kind::Service && [SPANS, COLLECTOR].contains(&&*self.name);
-        if has_label && view.has_status_codes { &["status_code"] } else { &[] }
+    /// The labels that have a span's status, if the view keeps it. The Collector has a second spelling.
+    fn status_labels(&self, view: &View<'_>) -> Vec<String> {
+        let count = match &*self.name {
+            _ if self.side != Kind::Service || !view.has_status_codes => 0,
+            SPANS => 1,
+            COLLECTOR => 2,
+            _ => 0,
+        };
+        ["status.code", "otel.status_code"][..count].iter().map(|name| self.attribute(name)).collect()
+    }
+
+    /// The same for a list of labels, each after a comma.
+    fn status_code(&self, view: &View<'_>) -> String {
+        self.status_labels(view).iter().map(|name| format!(", {}", label_name(name))).collect()
     }
 
     /// `sums` gets the labels to keep, the matchers of a subset, and the change of a selector. Its results also have `own_labels`.
@@ -285,16 +296,19 @@ impl Source {
         sums: &dyn Fn(&str, &str, Change<'_>) -> String,
     ) -> String {
         let route = self.route().filter(|_| view.split == Split::Route);
+        let identifying = self.identifying_labels(view);
         let (mut labels, mut kept) =
-            (BTreeSet::from_iter(self.identifying_labels(view)), own_labels.to_vec());
+            (BTreeSet::from_iter(identifying.iter().map(String::as_str)), own_labels.to_vec());
         labels.extend(route);
+        let probed = self.probed_route().filter(|_| self.has_stated_probes);
+        let is_route_added = probed.is_some_and(|label| labels.insert(label));
         if view.split == Split::Caller {
             labels.insert("connection_type");
             kept.push("connection_type");
         }
         let subsets = self.subsets(view).into_iter().map(|subset| {
             let others = labels.iter().copied().filter(|label| !["cluster", subset.cluster].contains(label));
-            let by = Vec::from_iter([subset.cluster].into_iter().chain(others)).join(", ");
+            let by = listed([subset.cluster].into_iter().chain(others));
             let mut query = self.changes(view, &subset, &|change| sums(&by, &subset.matchers, change));
             if own_labels.contains(&"le") && self.is_scraped() && !self.is_native && !view.is_of_failures {
                 let buckets = self.select(
@@ -317,7 +331,17 @@ impl Source {
             query = joined(&query, "route", &[route]);
             kept.push("route");
         }
-        self.identified(query, view, &kept)
+        let status = self.status_labels(view);
+        if let [plain, prefixed] = &status[..] {
+            query = replaced(&query, "status_code", "$1", plain, "(.+)");
+            query = replaced(&query, "status_code", "STATUS_CODE_$1", prefixed, "(.+)");
+        }
+        kept.extend(status.first().map(|_| "status_code"));
+        let Some(probed) = probed else { return self.identified(query, view, &kept) };
+        let dropped = listed(["to_route"].into_iter().chain(is_route_added.then_some(probed)));
+        let query = format!("sum without ({dropped}) ({})", probes::marked(&query, probed, view));
+        kept.push(SUSPECT);
+        probes::removed(&self.identified(query, view, &kept), view)
     }
 
     fn route(&self) -> Option<&str> {
@@ -337,13 +361,8 @@ impl Source {
         if self.is_scraped() && window.seconds().is_some() {
             query += &format!(" or {}", labelled(&sums(&first_value), "to_first", "true"));
             if matches!(window, Window::Exact { .. }) {
-                let pods = self
-                    .server()
-                    .pod
-                    .iter()
-                    .filter(|_| self.client().is_none())
-                    .map(|label| format!(", {label}"));
-                let target = format!("{cluster}, job, instance{}", String::from_iter(pods));
+                let pods = self.server().pod.iter().filter(|_| self.client().is_none()).map(String::as_str);
+                let target = listed([*cluster, "job", "instance"].into_iter().chain(pods));
                 let [first, later] = [requests(&first_value), requests(&growth)];
                 // A separate counter of failures may be the only new series of its target.
                 query += &format!(
@@ -351,19 +370,21 @@ impl Source {
                 );
             }
         }
-        if let Some(newer) = &self.unless {
-            let newer = last_value(&format!("{newer}{{{matchers}}}"));
-            query = format!("({query}) unless on ({cluster}, job, instance) {newer}");
+        for newer in self.replacements() {
+            let (newer, target) =
+                (last_value(&selected(newer, matchers)), listed([cluster, "job", "instance"]));
+            query = format!("({query}) unless on ({target}) {newer}");
         }
         // The server of a call into another cluster of the mesh is not this cluster's workload of that name.
         if let (Some(End { mesh_cluster: Some(from), .. }), Some(to), false) =
             (self.client(), &self.server().mesh_cluster, view.split == Split::Caller)
         {
             let all = requests(&last_value);
-            let own = joined(&format!("group by ({cluster}, {from}) ({all})"), to, &[from]);
-            let unnamed = format!("group by ({cluster}) ({all})");
+            let own = joined(&format!("group by ({}) ({all})", listed([*cluster, from])), to, &[from]);
+            let unnamed = format!("group by ({}) ({all})", label_name(cluster));
             let unknown = labelled(&unnamed, to, "unknown");
-            query = format!("({query}) and on ({cluster}, {to}) ({own} or {unknown} or {unnamed})");
+            query =
+                format!("({query}) and on ({}) ({own} or {unknown} or {unnamed})", listed([*cluster, to]));
         }
         query
     }
@@ -388,29 +409,29 @@ impl Source {
             for end in &ends {
                 let mut common = earlier.clone();
                 if position + 1 < labels.len() {
-                    common.push(format!(r#"{label}!="""#));
+                    common.push(format!(r#"{}!="""#, label_name(label)));
                 }
                 if let Some(cluster) = cluster {
                     let label = end.cluster.as_deref().filter(|_| !self.is_scraped()).unwrap_or(label);
-                    common.push(format!("{label}=~{}", pattern(&[cluster, ""])));
+                    common.push(format!("{}=~{}", label_name(label), pattern(&[cluster, ""])));
                 }
                 if let Some(name) = end.name.first().filter(|_| !self.is_scraped() && !services.is_empty()) {
                     let services = Vec::from_iter(services.iter().map(String::as_str));
-                    common.push(format!("{name}=~{}", pattern(&services)));
+                    common.push(format!("{}=~{}", label_name(name), pattern(&services)));
                 }
                 if let (Some(namespace), Some((last, others))) = (namespace, end.namespace.split_last()) {
-                    for label in others {
+                    for label in others.iter().map(|name| label_name(name)) {
                         alternatives
                             .insert([&common[..], &[format!("{label}={}", quote(namespace))]].concat());
                         common.push(format!(r#"{label}="""#));
                     }
-                    common.push(format!("{last}=~{}", pattern(&[namespace, "unknown", ""])));
+                    common.push(format!("{}=~{}", label_name(last), pattern(&[namespace, "unknown", ""])));
                 }
                 alternatives.insert(common);
             }
             subsets
                 .extend(alternatives.iter().map(|all| Subset { cluster: label, matchers: all.join(", ") }));
-            earlier.push(format!(r#"{label}="""#));
+            earlier.push(format!(r#"{}="""#, label_name(label)));
         }
         subsets
     }

@@ -53,7 +53,7 @@ async fn queues(
     by.extend(label);
     let namespaces = (!scope.namespace.is_empty()).then(|| scope.namespace_pattern(&[]));
     let alternatives = source.places(&scope.cluster_pattern(), namespaces.as_deref());
-    let levels = source.levels(&Selection { by: by.join(", "), alternatives });
+    let levels = source.levels(&Selection { by: crate::sources::listed(by.iter().copied()), alternatives });
     let (window, now) = (WINDOW / SECOND, scope.at / SECOND);
     let query =
         format!("({levels}) and topk({QUEUES_MAX}, max_over_time(({levels})[{window}s:30s] @ {now}))");

@@ -9,7 +9,7 @@ use sextant_model::{Labels, place::Part, quote::quote};
 use super::{WINDOW, metrics::deployment_of, scope::Scope};
 use crate::{
     MINUTE, Points, Result, SECOND,
-    sources::{End, Kind, Selection, Source},
+    sources::{End, Kind, Selection, Source, listed},
 };
 
 /// Samples may be this far apart.
@@ -56,7 +56,7 @@ pub async fn calls(scope: &Scope<'_>) -> Result<Vec<ServiceCall>> {
         scope.sources.iter().filter(|source| source.side == Kind::Client && !source.is_always_read())
     {
         let alternatives = source.places(&scope.cluster_pattern(), None);
-        let query = source.totals(&Selection { by: source.labels().join(", "), alternatives });
+        let query = source.totals(&Selection { by: listed(source.labels()), alternatives });
         for (labels, _) in read(scope, source, &query, scope.last(0), MINUTE, SCRAPE_INTERVAL_MAX).await? {
             let Ends { client, server, .. } = identify(scope, &directory, source, &labels);
             calls.insert(ServiceCall { client: service(client), server: service(server) });
@@ -139,7 +139,8 @@ pub fn identify(scope: &Scope<'_>, directory: &Directory<'_>, source: &Source, l
             }
             (Some(name), _) => directory.service_of(namespace, name),
             (None, Some(host)) => {
-                directory.service_at(if namespace.is_empty() { near } else { namespace }, without_port(host))
+                let host = end.host_name(host, |namespace, name| directory.has_name(namespace, name));
+                directory.service_at(if namespace.is_empty() { near } else { namespace }, without_port(&host))
             }
             (None, None) => Name::default(),
         }

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     MINUTE, Result,
     coverage::{Coverage, until},
-    sources::{Kind, QUANTITY, Quantity, Selection},
+    sources::{Kind, QUANTITY, Quantity, Selection, listed},
 };
 
 pub const HISTORY_STEP: i64 = 5 * MINUTE;
@@ -212,8 +212,7 @@ impl<'a> Flows<'a> {
 
     fn add(&mut self, read: Read<'_>, members: Vec<Member>, reduced: &mut Vec<String>) -> Result<()> {
         let (scope, source) = (self.scope, &self.scope.sources[read.source]);
-        let same =
-            scope.sources.iter().position(|row| row.name == source.name && row.is_native == source.is_native);
+        let same = scope.sources.iter().position(|row| row.source() == source.source());
         let side = match source.side {
             Kind::Service | Kind::Backlog => Side::Service,
             Kind::Client => Side::Client,
@@ -318,7 +317,7 @@ async fn fetch(
         by.push(POD);
     }
     let selection =
-        Selection { by: by.join(", "), alternatives: source.places(&scope.cluster_pattern(), namespaces) };
+        Selection { by: listed(by), alternatives: source.places(&scope.cluster_pattern(), namespaces) };
     let query = source.increases(&selection, step, read.has_buckets);
     loop {
         let lookback = if has_sparse { SCRAPE_INTERVAL_MAX } else { DENSE_LOOKBACK };

@@ -363,7 +363,9 @@ fn add_callers(own: &mut Vec<Requests>, of_callers: Vec<Requests>) {
             continue;
         };
         let served = outcomes(servers.iter().map(|at| &own[*at]));
-        if served.is_unreported(&seen) {
+        // What eBPF could not read was served, and the callers' view of it has its own alert.
+        let is_blind = served.is_blind() && servers.iter().all(|at| own[*at].source != SPANS);
+        if served.is_unreported(&seen) || (is_blind && seen.requests > 0.0 && !seen.is_blind()) {
             unreported.extend(servers.iter().copied());
             others.entry(calls.server.clone()).or_insert(calls);
             continue;

@@ -223,7 +223,12 @@ fn find(
     let own = &*name.workload;
     match named {
         Named::Controller(kind) => called(own, &|id| id.kind == kind),
-        Named::Job => called(workload_of_job(own), &Id::is_batch),
+        Named::Job => {
+            let jobs = inventory.controllers.jobs().filter(|(job, _)| job.name == own && is_near(job));
+            or_else(jobs.map(|(_, workload)| workload.clone()).collect(), &|| {
+                called(workload_of_job(own), &Id::is_batch)
+            })
+        }
         Named::Pod => {
             let owners = inventory.owners([&name.cluster, &name.namespace], own).cloned().collect();
             or_else(owners, &|| called(workload_of_name(own, ""), &|id| !id.kind.is_empty()))

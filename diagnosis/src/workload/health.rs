@@ -4,7 +4,7 @@ use serde::Serialize;
 use sextant_incidents::{makes_incident, severity};
 use sextant_model::Labels;
 
-use super::{filter::label, inventory::Entry, owners::Id, traffic};
+use super::{filter::label, inventory::Entry, traffic};
 use crate::sources::{Requests, combined};
 
 /// The share of failed requests above which a workload is degraded, as for the alert `ServiceErrors`.
@@ -47,11 +47,14 @@ pub(super) struct Verdict {
     /// Why the health is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     unknown: Option<String>,
+    /// What a healthy workload's verdict leaves open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    caveat: Option<&'static str>,
 }
 
 impl Verdict {
     /// `unread` names data that could not be read.
-    pub(super) fn of(id: &Id, entry: &Entry, unread: Option<&str>) -> Self {
+    pub(super) fn of(entry: &Entry, unread: Option<&str>) -> Self {
         let (state, mut problems) = (&entry.state, Vec::new());
         let mut add = |is_critical: bool, text: String| {
             let severity = if is_critical { Severity::Critical } else { Severity::Warning };
@@ -72,7 +75,7 @@ impl Verdict {
         }
         if let Some((ready, desired)) = state.ready.zip(state.desired)
             && ready < desired
-            && !id.is_batch()
+            && !entry.runs_jobs
         {
             add(ready == 0.0, format!("{ready} of {desired} ready"));
         }
@@ -97,12 +100,20 @@ impl Verdict {
             (_, Some(recent)) if !recent.by_callers && recent.unknown > UNKNOWN_MAX * recent.requests => {
                 Some("the outcome of its requests is not known".to_owned())
             }
+            _ if let Some(metric) = entry.unmatched.first().filter(|_| entry.recent.is_empty()) => {
+                Some(format!("no source of requests knows its metric {metric}"))
+            }
+            _ if state.schedule.as_ref().is_some_and(|schedule| schedule.suspended) => {
+                Some("it is suspended".to_owned())
+            }
+            _ if state.schedule.as_ref().is_some_and(|schedule| schedule.last_success.is_some()) => None,
             (_, None) if state.ready.and(state.desired).is_none() => {
                 Some("no pods or requests in the last 5m".to_owned())
             }
             _ => None,
         };
-        Self::new(problems, unknown)
+        let is_uncovered = entry.recent.is_empty() && !entry.runs_jobs && state.desired > Some(0.0);
+        Self::new(problems, unknown, is_uncovered.then_some("no source counts its requests"))
     }
 
     /// Of several workloads together.
@@ -111,10 +122,11 @@ impl Verdict {
             [] => Some("no workload or service has this name".to_owned()),
             _ => verdicts.iter().find_map(|verdict| verdict.unknown.clone()),
         };
-        Self::new(verdicts.into_iter().flat_map(|verdict| verdict.problems).collect(), unknown)
+        let caveat = verdicts.iter().find_map(|verdict| verdict.caveat);
+        Self::new(verdicts.into_iter().flat_map(|verdict| verdict.problems).collect(), unknown, caveat)
     }
 
-    fn new(mut all: Vec<Problem>, unknown: Option<String>) -> Self {
+    fn new(mut all: Vec<Problem>, unknown: Option<String>, caveat: Option<&'static str>) -> Self {
         all.sort_by_key(|problem| problem.severity);
         let mut problems = Vec::<Problem>::new();
         for problem in all {
@@ -128,7 +140,12 @@ impl Verdict {
             None if unknown.is_some() => Health::Unknown,
             None => Health::Healthy,
         };
-        Self { health, problems, unknown: unknown.filter(|_| health == Health::Unknown) }
+        Self {
+            health,
+            problems,
+            unknown: unknown.filter(|_| health == Health::Unknown),
+            caveat: caveat.filter(|_| health == Health::Healthy),
+        }
     }
 }
 

@@ -4,15 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use futures::{FutureExt, future::join5};
+use futures::{FutureExt, join};
 use sextant_model::{Gaps, Labels};
 
 use super::{
     alerts,
     filter::{Filter, fits},
     names::{self, Homes},
-    owners::{self, Id},
+    owners::{self, Id, Owners},
     state::{self, State},
+    unmatched,
 };
 use crate::{
     MINUTE, Result,
@@ -44,6 +45,10 @@ pub(super) struct Entry {
     pub alerts: Vec<Labels>,
     /// The incidents that it has caused, each as its worst active alert.
     pub caused: BTreeSet<Labels>,
+    /// Its metrics that look like requests, but belong to no source.
+    pub unmatched: BTreeSet<String>,
+    /// Whether only Jobs have its pods.
+    pub runs_jobs: bool,
 }
 
 #[derive(Default)]
@@ -52,6 +57,7 @@ pub(super) struct Inventory {
     pub entries: BTreeMap<Id, Entry>,
     /// The workloads of the pods with each name.
     pub pods: HashMap<String, Vec<Id>>,
+    pub controllers: Owners,
     /// The first read that failed, of those that health depends on.
     pub unread: Option<&'static str>,
     /// The clusters whose objects no agent watches.
@@ -69,6 +75,7 @@ impl Entry {
     pub(super) fn is_listed(&self, id: &Id) -> bool {
         !id.kind.is_empty()
             || !self.alerts.is_empty()
+            || !self.unmatched.is_empty()
             || self.recent.iter().chain(&self.requests).any(|one| !one.by_callers)
     }
 }
@@ -76,12 +83,20 @@ impl Entry {
 impl Inventory {
     /// It fails if the pods cannot be listed. Any other failure is a warning.
     pub(super) async fn read(filter: &Filter<'_>, detail: Detail) -> Result<Self> {
+        let (pods, controllers) = owners::current(filter, None).await?;
         let mut this = Self::default();
-        for pod in owners::current(filter, None).await? {
+        // A Job outlives its pods.
+        for (_, workload) in controllers.jobs() {
+            this.entries.entry(workload.clone()).or_default().runs_jobs = true;
+        }
+        for pod in pods {
             filter.reader.reserve(POD_BYTES)?;
-            this.entries.entry(pod.workload.clone()).or_default();
+            let first = || Entry { runs_jobs: true, ..Entry::default() };
+            this.entries.entry(pod.workload.clone()).or_insert_with(first).runs_jobs &=
+                pod.controller[0] == "Job";
             this.pods.entry(pod.name).or_default().push(pod.workload);
         }
+        this.controllers = controllers;
         let recent = Read { start: filter.end - RECENT, ..filter.requests(Split::Workload) };
         let whole = Read { has_quantiles: detail == Detail::Usage, ..filter.requests(Split::Workload) };
         let whole = async {
@@ -90,14 +105,14 @@ impl Inventory {
                 _ => sources::requests(filter.reader, &whole).await,
             }
         };
-        let (states, recent, whole, of_rules, incidents) = join5(
+        let (states, recent, whole, of_rules, incidents, unmatched) = join!(
             state::read(filter, detail).boxed(),
             sources::requests(filter.reader, &recent).boxed(),
             whole.boxed(),
             alerts::of_rules(filter).boxed(),
             alerts::incidents(filter).boxed(),
-        )
-        .await;
+            unmatched::read(filter).boxed(),
+        );
         states.add_to(&mut this);
         let recent = this.for_health(recent, "the recent requests");
         let whole = this.for_figures(whole, "the requests");
@@ -119,6 +134,8 @@ impl Inventory {
                 entry.requests.push(requests);
             }
         }
+        let unmatched = this.for_health(unmatched, "the metrics that no source knows");
+        unmatched::add_to(&mut this, filter, &unmatched);
         alerts::add_to(&mut this, filter, &homes, firing, incidents.causes);
         for (_, entry) in this.entries.iter_mut().filter(|(id, _)| this.unwatched.contains(&id.cluster)) {
             entry.state.unknown = Some("the objects of its cluster are not watched".to_owned());

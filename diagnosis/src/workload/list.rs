@@ -12,7 +12,7 @@ use super::{
     health::Verdict,
     inventory::{Detail, Entry, Inventory},
     owners::{self, Id},
-    state::State,
+    state::{Schedule, State},
     traffic::{self, Figures},
 };
 use crate::{SignalReader, sources::combined};
@@ -39,6 +39,12 @@ pub(super) struct Row<'a> {
     memory: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     requests: Option<Figures>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    unmatched_metrics: BTreeSet<&'a String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule: Option<&'a Schedule>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    muted: bool,
 }
 
 impl<'a> Row<'a> {
@@ -53,7 +59,7 @@ impl<'a> Row<'a> {
             parts.iter().filter_map(|(_, entry)| figure(&entry.state)).reduce(|a, b| a + b)
         };
         let count = |figure| sum(figure).map(|count| count as u64);
-        let verdicts = parts.iter().map(|(id, entry)| Verdict::of(id, entry, inventory.unread));
+        let verdicts = parts.iter().map(|(_, entry)| Verdict::of(entry, inventory.unread));
         let counted = Vec::from_iter(parts.iter().flat_map(|(_, entry)| traffic::counted(&entry.requests)));
         let timed = Vec::from_iter(parts.iter().flat_map(|(_, entry)| traffic::timed(&entry.requests)));
         let served = combined(&counted).filter(|total| total.requests > 0.0);
@@ -67,6 +73,9 @@ impl<'a> Row<'a> {
             cpu: sum(|state| state.cpu),
             memory: sum(|state| state.memory),
             requests: served.map(|total| Figures::of(&total, &timed, filter)),
+            unmatched_metrics: parts.iter().flat_map(|(_, entry)| &entry.unmatched).collect(),
+            schedule: if let [(_, only)] = parts { only.state.schedule.as_ref() } else { None },
+            muted: !parts.is_empty() && parts.iter().all(|(_, entry)| entry.state.is_muted),
         }
     }
 }

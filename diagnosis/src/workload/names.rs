@@ -150,9 +150,9 @@ pub(super) async fn resolve(filter: &Filter<'_>, inventory: &mut Inventory, mut 
         found
     });
     // With an environment and no pod, it runs outside Kubernetes.
-    homes.settle(&mut wanted, |name, _| match is_placed(name) || !name.environment.is_empty() {
+    homes.settle(&mut wanted, |name, services| match is_placed(name) || !name.environment.is_empty() {
         true => BTreeSet::new(),
-        false => without_jobs(anywhere(&by_workload, name, &name.workload)),
+        false => without_jobs(anywhere(&by_workload, name, plain_name(name, services))),
     });
 
     wanted.0.retain(|name, _| is_placed(name));
@@ -199,6 +199,15 @@ pub(super) async fn sending(filter: &Filter<'_>, inventory: &Inventory, name: &s
         found.extend(inventory.owners([&sender.cluster, &sender.namespace], &sender.pod).cloned());
     }
     Ok(found)
+}
+
+/// Without the `service.namespace` that it has outside Kubernetes.
+fn plain_name<'a>(name: &'a Identity, services: &BTreeSet<String>) -> &'a str {
+    name.workload
+        .split_once(':')
+        .map(|(_, plain)| plain)
+        .filter(|plain| services.contains(*plain))
+        .unwrap_or(&name.workload)
 }
 
 fn is_placed(name: &Identity) -> bool {
@@ -257,7 +266,11 @@ async fn recent_senders(filter: &Filter<'_>, wanted: &Wanted) -> Result<Vec<Send
 
 /// The pods that may belong to a service without a full place. They are sought everywhere, so that the filter does not decide.
 async fn namesakes(filter: &Filter<'_>, wanted: &Wanted, senders: &[Sender]) -> Result<Vec<Pod>> {
-    let own = wanted.0.keys().filter(|name| !is_placed(name)).map(|name| &*name.workload);
+    let own = wanted
+        .0
+        .iter()
+        .filter(|(name, _)| !is_placed(name))
+        .map(|(name, services)| plain_name(name, services));
     let unplaced = senders.iter().filter(|sender| sender.cluster.is_empty() || sender.namespace.is_empty());
     let names = BTreeSet::from_iter(
         own.chain(unplaced.map(|sender| workload_of_name(&sender.pod, ""))).filter(|name| !name.is_empty()),
@@ -265,7 +278,7 @@ async fn namesakes(filter: &Filter<'_>, wanted: &Wanted, senders: &[Sender]) -> 
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    owners::current(&filter.everywhere(), Some(&owners::starting_with(names))).await
+    Ok(owners::current(&filter.everywhere(), Some(&owners::starting_with(names))).await?.0)
 }
 
 /// The names of the workloads behind Services, the labels of applications and `OTEL_SERVICE_NAME`.

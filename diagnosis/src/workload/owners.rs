@@ -1,13 +1,16 @@
 //! Names the workload of each pod, as the built-in rules and the table `resources` do.
 
-use std::{collections::BTreeSet, sync::LazyLock};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::LazyLock,
+};
 
 use regex::Regex;
 use serde::Serialize;
 use sextant_model::{Labels, quote::quote};
 
 use super::filter::{Filter, label};
-use crate::{MINUTE, Result, SECOND};
+use crate::{MINUTE, Result, SECOND, load::ends::any_of};
 
 /// What Kubernetes appends to the name of a Deployment, and of a CronJob, for the objects that own their pods.
 pub(super) const TEMPLATE_HASH: &str = "-[4-9bcdf]{5,10}";
@@ -16,6 +19,15 @@ const RANDOM: &str = "-[2-9b-df-hj-np-tv-z]{5}";
 /// Kubernetes shortens long names before it adds a suffix.
 const PREFIX_CHARS: usize = 40;
 const LOOKBACK: i64 = 5 * MINUTE;
+/// The kinds that may have an owner, each with its name in metrics and its label.
+pub(super) const OWNED: [[&str; 3]; 3] = [
+    ["ReplicaSet", "replicaset", "replicaset"],
+    ["ReplicationController", "replicationcontroller", "replicationcontroller"],
+    ["Job", "job", "job_name"],
+];
+/// With more controllers than this, the owners of all are read.
+const NAMED_MAX: usize = 200;
+const OWNER_BYTES: usize = 400;
 
 static OF_DEPLOYMENT: LazyLock<Regex> = LazyLock::new(|| before(TEMPLATE_HASH));
 static OF_CRON_JOB: LazyLock<Regex> = LazyLock::new(|| before(SCHEDULED_TIME));
@@ -43,6 +55,66 @@ pub(super) struct Pod {
     pub controller: [String; 2],
 }
 
+/// The workloads of the controllers that have a series about their owners. One without an owner is its own.
+#[derive(Default)]
+pub(super) struct Owners(HashMap<Id, Id>);
+
+impl Owners {
+    /// `names` narrows the read, unless it is empty. `over` turns a selector into a vector.
+    async fn read(
+        filter: &Filter<'_>,
+        names: &BTreeSet<&str>,
+        over: &(dyn Fn(String) -> String + Sync),
+    ) -> Result<Self> {
+        let selectors = OWNED.map(|[_, metric, label]| {
+            let named = if names.is_empty() { String::new() } else { format!("{label}=~{}", any_of(names)) };
+            over(filter.select(&format!("kube_{metric}_owner"), &named))
+        });
+        let query = format!(
+            "group by (cluster, namespace, replicaset, replicationcontroller, job_name, owner_kind, owner_name, owner_is_controller) ({})",
+            selectors.join(" or ")
+        );
+        let mut owners = HashMap::new();
+        for (labels, _) in filter.instant(&query).await? {
+            filter.reader.reserve(OWNER_BYTES)?;
+            let Some(own) = controller_of(&labels) else { continue };
+            let [kind, name] = ["owner_kind", "owner_name"].map(|name| label(&labels, name));
+            // Older versions of `kubectl create job --from` do not mark the CronJob as the controller.
+            if !matches!(name, "" | "<none>")
+                && (label(&labels, "owner_is_controller") != "false" || kind == "CronJob")
+            {
+                owners.insert(own, Id::at(&labels, kind, name));
+            } else {
+                owners.entry(own.clone()).or_insert(own);
+            }
+        }
+        Ok(Self(owners))
+    }
+
+    /// Without a series about its owners, a controller's name tells.
+    pub(super) fn workload_of(&self, controller: &Id) -> Id {
+        let guess = || {
+            let (kind, name) = match &*controller.kind {
+                "ReplicaSet" => ("Deployment", stem(&OF_DEPLOYMENT, &controller.name)?),
+                "Job" => ("CronJob", stem(&OF_CRON_JOB, &controller.name)?),
+                _ => return None,
+            };
+            Some(Id { kind: kind.to_owned(), name: name.to_owned(), ..controller.clone() })
+        };
+        self.0.get(controller).cloned().or_else(guess).unwrap_or_else(|| controller.clone())
+    }
+
+    /// Each Job, with its workload.
+    pub(super) fn jobs(&self) -> impl Iterator<Item = (&Id, &Id)> {
+        self.0.iter().filter(|(controller, _)| controller.kind == "Job")
+    }
+}
+
+/// The one of the [`OWNED`] kinds that a series is about.
+pub(super) fn controller_of(labels: &Labels) -> Option<Id> {
+    OWNED.iter().find_map(|[kind, _, name]| Some(Id::at(labels, kind, labels.get(name)?)))
+}
+
 impl Id {
     /// In the cluster and the namespace of a series.
     pub(super) fn at(labels: &Labels, kind: &str, name: &str) -> Self {
@@ -52,13 +124,13 @@ impl Id {
     }
 
     pub(super) fn is_batch(&self) -> bool {
-        matches!(&*self.kind, "Job" | "CronJob")
+        self.kind.ends_with("Job")
     }
 
     /// A regular expression for the usual names of its pods.
     fn pod_pattern(&self) -> Option<String> {
         let suffix = match &*self.kind {
-            "Deployment" => format!("{TEMPLATE_HASH}{RANDOM}"),
+            "Deployment" | "Rollout" => format!("{TEMPLATE_HASH}{RANDOM}"),
             "CronJob" => format!("{SCHEDULED_TIME}{RANDOM}"),
             "StatefulSet" => "-[0-9]+".to_owned(),
             "DaemonSet" | "ReplicaSet" | "Job" => RANDOM.to_owned(),
@@ -69,32 +141,29 @@ impl Id {
 }
 
 impl Pod {
-    fn of(info: &Labels) -> Self {
+    fn of(info: &Labels, owners: &Owners) -> Self {
         let [name, kind, owner] = ["pod", "created_by_kind", "created_by_name"].map(|name| label(info, name));
         let (top_kind, top) = match kind {
             "" | "<none>" => ("Pod", name),
             "Node" => {
                 ("Pod", name.strip_suffix(owner).and_then(|rest| rest.strip_suffix('-')).unwrap_or(name))
             }
-            "ReplicaSet" => stem(&OF_DEPLOYMENT, owner).map_or((kind, owner), |top| ("Deployment", top)),
-            "Job" => stem(&OF_CRON_JOB, owner).map_or((kind, owner), |top| ("CronJob", top)),
             _ => (kind, owner),
         };
         let controller = [kind, owner].map(str::to_owned);
-        Self { name: name.to_owned(), workload: Id::at(info, top_kind, top), controller }
+        Self { name: name.to_owned(), workload: owners.workload_of(&Id::at(info, top_kind, top)), controller }
     }
 }
 
-/// The pods at the end of the range. `pattern` is a regular expression for their names.
-pub(super) async fn current(filter: &Filter<'_>, pattern: Option<&str>) -> Result<Vec<Pod>> {
-    read(filter, &filter.select("kube_pod_info", &pattern.map(named).unwrap_or_default())).await
+/// The pods at the end of the range, and the owners of at least their controllers. `pattern` is a regular expression for their names.
+pub(super) async fn current(filter: &Filter<'_>, pattern: Option<&str>) -> Result<(Vec<Pod>, Owners)> {
+    read(filter, pattern, &|selector| selector).await
 }
 
 /// The pods that existed at some time of the range.
 pub(super) async fn during(filter: &Filter<'_>, pattern: &str) -> Result<Vec<Pod>> {
     let seconds = (filter.end - filter.start + LOOKBACK) / SECOND;
-    read(filter, &format!("last_over_time({}[{seconds}s])", filter.select("kube_pod_info", &named(pattern))))
-        .await
+    Ok(read(filter, Some(pattern), &|selector| format!("last_over_time({selector}[{seconds}s])")).await?.0)
 }
 
 /// A regular expression for at least the pods of workloads with these names.
@@ -120,14 +189,26 @@ pub(super) fn escape(name: &str) -> String {
     Vec::from_iter(name.split('-').map(regex::escape)).join("-")
 }
 
-async fn read(filter: &Filter<'_>, infos: &str) -> Result<Vec<Pod>> {
+async fn read(
+    filter: &Filter<'_>,
+    pattern: Option<&str>,
+    over: &(dyn Fn(String) -> String + Sync),
+) -> Result<(Vec<Pod>, Owners)> {
+    let named = pattern.map(|pattern| format!("pod=~{}", quote(pattern))).unwrap_or_default();
+    let infos = over(filter.select("kube_pod_info", &named));
     let query = format!("group by (cluster, namespace, pod, created_by_kind, created_by_name) ({infos})");
-    let pods = filter.instant(&query).await?.into_iter().map(|(info, _)| Pod::of(&info));
-    Ok(pods.filter(|pod| !pod.name.is_empty()).collect())
-}
-
-fn named(pattern: &str) -> String {
-    format!("pod=~{}", quote(pattern))
+    let infos = filter.instant(&query).await?;
+    let owned = infos
+        .iter()
+        .filter(|(info, _)| OWNED.iter().any(|[kind, ..]| *kind == label(info, "created_by_kind")));
+    let names = BTreeSet::from_iter(owned.map(|(info, _)| label(info, "created_by_name")));
+    let owners = match (pattern, names.len()) {
+        (Some(_), 0) => Owners::default(),
+        (Some(_), ..=NAMED_MAX) => Owners::read(filter, &names, over).await?,
+        _ => Owners::read(filter, &BTreeSet::new(), over).await?,
+    };
+    let pods = infos.iter().map(|(info, _)| Pod::of(info, &owners));
+    Ok((pods.filter(|pod| !pod.name.is_empty()).collect(), owners))
 }
 
 fn before(suffix: &str) -> Regex {
@@ -138,7 +219,7 @@ fn stem<'a>(suffix: &Regex, name: &'a str) -> Option<&'a str> {
     Some(&name[..suffix.find(name)?.start()]).filter(|stem| !stem.is_empty())
 }
 
-/// The name of the workload that owns a Job.
+/// The name of the workload that owns a Job, if no series tells.
 pub(super) fn workload_of_job(job: &str) -> &str {
     stem(&OF_CRON_JOB, job).unwrap_or(job)
 }

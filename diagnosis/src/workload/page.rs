@@ -89,7 +89,7 @@ pub(super) async fn answer(reader: &dyn SignalReader, params: &Params) -> Answer
     let streams = or_warn(streams.map(Some), "the log streams", &mut warnings);
 
     let mut matches = Vec::from_iter(
-        parts.iter().map(|(id, entry)| (Verdict::of(id, entry, subject.inventory.unread).health, *id)),
+        parts.iter().map(|(id, entry)| (Verdict::of(entry, subject.inventory.unread).health, *id)),
     );
     matches.sort();
     let listed = matches.iter().take(MATCHES_MAX).map(|(health, id)| {

@@ -174,7 +174,7 @@ impl Sides<'_> {
     async fn usage(&self, requests: &Requests) -> Result<[Value; 2]> {
         let cpu = self.by_pod("rate(container_cpu_usage_seconds_total{}[2m])").await?;
         let memory = self.by_pod("max_over_time(container_memory_working_set_bytes{}[1m])").await?;
-        let restarts = self.by_pod("kube_pod_container_status_restarts_total{}").await?;
+        let restarts = self.by_pod("kube_pod_container_status_restarts_total{} or kube_pod_init_container_status_restarts_total{}").await?;
         Ok([0, 1].map(|side| {
             let mut cores = BTreeMap::<i64, f64>::new();
             cpu[side].iter().flatten().for_each(|(time, value)| *cores.entry(*time).or_default() += value);

@@ -1,15 +1,18 @@
 //! Reads the readiness, the restarts and the usage of workloads from the metrics of Kubernetes.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use serde::Serialize;
+use sextant_changes::params::rfc3339;
 use sextant_model::Labels;
+use sextant_sources::MUTED_WORKLOADS;
 
 use super::{
     filter::{Filter, label, union},
     inventory::{Detail, Inventory},
-    owners::Id,
+    owners::{Id, OWNED, controller_of},
 };
-use crate::Result;
+use crate::{Result, SECOND};
 
 const POD: &str = "cluster, namespace, pod";
 const CONTAINERS: &str = r#"container!~"|POD""#;
@@ -33,6 +36,18 @@ pub(super) struct State {
     pub unknown: Option<String>,
     pub cpu: Option<f64>,
     pub memory: Option<f64>,
+    pub schedule: Option<Schedule>,
+    /// Whether its pages are turned off.
+    pub is_muted: bool,
+}
+
+/// Of a CronJob.
+#[derive(Clone, Default, Serialize)]
+pub(super) struct Schedule {
+    cron: String,
+    pub suspended: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<String>,
 }
 
 type Samples = Result<Vec<(Labels, f64)>>;
@@ -48,7 +63,9 @@ pub(super) async fn read(filter: &Filter<'_>, detail: Detail) -> States {
     let waiting =
         ["kube_pod_container_status_waiting_reason", "kube_pod_init_container_status_waiting_reason"]
             .map(|metric| filter.select(metric, r#"reason!~"ContainerCreating|PodInitializing""#) + " == 1");
-    let restarts = filter.select("kube_pod_container_status_restarts_total", "");
+    let restarts =
+        ["kube_pod_container_status_restarts_total", "kube_pod_init_container_status_restarts_total"]
+            .map(|metric| format!("round(increase({}[15m]) > 0)", filter.select(metric, "")));
     let ready = filter.select("kube_pod_status_ready", r#"condition="true""#);
     let silent = |scopes: &str| {
         let of_cluster = Filter { namespace: String::new(), ..filter.clone() };
@@ -60,16 +77,43 @@ pub(super) async fn read(filter: &Filter<'_>, detail: Detail) -> States {
         ("phase", format!("group by ({POD}, phase) ({} == 1)", filter.select("kube_pod_status_phase", ""))),
         ("unready", format!("max by ({POD}) ({ready}) == 0")),
         ("waiting", format!("group by ({POD}, reason) ({})", waiting.join(" or "))),
-        ("restarts", per_pod(format!("round(increase({restarts}[15m]) > 0)"))),
+        ("restarts", per_pod(restarts.join(" or "))),
         ("silent", format!("group by ({POD}, node) ({on_silent_node})")),
         ("unwatched", format!("group by (cluster) ({})", silent("objects|cluster"))),
     ]);
-    let controllers = union(CONTROLLERS.iter().flat_map(|(_, name, metrics)| {
-        ["desired", "ready"].into_iter().zip(metrics).map(move |(part, metric)| {
-            let selector = filter.select(&format!("kube_{name}_{metric}"), "");
-            (part, format!("max by (cluster, namespace, {name}) ({selector})"))
-        })
-    }));
+    let of = |name: &str, metric: &str| {
+        format!(
+            "max by (cluster, namespace, {name}) ({})",
+            filter.select(&format!("kube_{name}_{metric}"), "")
+        )
+    };
+    let mut controllers = Vec::new();
+    for (_, name, [desired, ready]) in CONTROLLERS {
+        controllers.extend([("desired", of(name, desired)), ("ready", of(name, ready))]);
+    }
+    for [_, name, _] in &OWNED[..2] {
+        let desired = of(name, "spec_replicas") + " > 0";
+        controllers.extend([
+            ("ready", format!("{} and {desired}", of(name, "status_ready_replicas"))),
+            ("desired", desired),
+        ]);
+    }
+    controllers.extend([
+        (
+            "cron",
+            format!(
+                "group by (cluster, namespace, cronjob, schedule) ({})",
+                filter.select("kube_cronjob_info", "")
+            ),
+        ),
+        ("suspended", of("cronjob", "spec_suspend") + " == 1"),
+        ("success", of("cronjob", "status_last_successful_time")),
+        (
+            "muted",
+            format!("group by (cluster, namespace, workload) ({})", filter.select(MUTED_WORKLOADS, "")),
+        ),
+    ]);
+    let controllers = union(controllers);
     let usage = union([
         (
             "cpu",
@@ -120,17 +164,42 @@ impl States {
                 _ => {}
             }
         }
-        // A controller's own counts replace those of its pods.
-        for (labels, value) in inventory.for_health(self.controllers, "the state of the controllers") {
-            let named =
-                CONTROLLERS.iter().find_map(|(kind, name, _)| Some(Id::at(&labels, kind, labels.get(name)?)));
-            let Some(id) = named else { continue };
-            let state = &mut inventory.entries.entry(id).or_default().state;
-            match label(&labels, "part") {
-                "desired" => state.desired = Some(value),
-                _ => state.ready = Some(value),
+        let controllers = inventory.for_health(self.controllers, "the state of the controllers");
+        add_controllers(inventory, &controllers);
+    }
+}
+
+/// A controller's own counts replace those of its pods. A workload that states none has the sums of its ReplicaSets.
+fn add_controllers(inventory: &mut Inventory, samples: &[(Labels, f64)]) {
+    let (mut counts, mut muted) = (BTreeMap::<_, f64>::new(), Vec::new());
+    for (labels, value) in samples {
+        let part = label(labels, "part");
+        let stated =
+            CONTROLLERS.iter().find_map(|(kind, name, _)| Some(Id::at(labels, kind, labels.get(name)?)));
+        let owner = || controller_of(labels).map(|controller| inventory.controllers.workload_of(&controller));
+        if let Some(id) = stated.or_else(|| owner().filter(|id| id.kind != "Deployment")) {
+            *counts.entry((id, part)).or_default() += value;
+        } else if let Some(name) = labels.get("cronjob") {
+            let entry = inventory.entries.entry(Id::at(labels, "CronJob", name)).or_default();
+            let schedule = entry.state.schedule.get_or_insert_default();
+            entry.runs_jobs = true;
+            match part {
+                "cron" => label(labels, "schedule").clone_into(&mut schedule.cron),
+                "suspended" => schedule.suspended = true,
+                _ => schedule.last_success = Some(rfc3339((*value as i64).saturating_mul(SECOND))),
             }
+        } else if part == "muted" {
+            muted.push(Id::at(labels, "", label(labels, "workload")));
         }
+    }
+    for ((id, part), count) in counts {
+        let entry = inventory.entries.entry(id).or_default();
+        entry.runs_jobs = false;
+        *if part == "desired" { &mut entry.state.desired } else { &mut entry.state.ready } = Some(count);
+    }
+    let muted = HashSet::<_>::from_iter(muted.iter().map(|id| [&id.cluster, &id.namespace, &id.name]));
+    for (id, entry) in &mut inventory.entries {
+        entry.state.is_muted = muted.contains(&[&id.cluster, &id.namespace, &id.name]);
     }
 }
 

@@ -71,8 +71,11 @@ impl Subject {
         for id in &matches {
             inventory.entries.entry(id.clone()).or_default();
         }
-        let pods =
-            pods.into_iter().filter(|pod| matches.contains(&pod.workload)).map(|pod| pod.name).collect();
+        // The name of a Job that was started by hand need not begin with its CronJob's.
+        let current =
+            inventory.pods.iter().filter(|(_, owners)| owners.iter().any(|id| matches.contains(id)));
+        let earlier = pods.into_iter().filter(|pod| matches.contains(&pod.workload)).map(|pod| pod.name);
+        let pods = earlier.chain(current.map(|(name, _)| name.clone())).collect();
         Ok(Self { id: shared(&matches, wanted), pod, pods, inventory, matches })
     }
 
@@ -99,8 +102,6 @@ fn requested(filter: &Filter<'_>, params: &Params) -> std::result::Result<Id, Ba
     {
         "Node" => return Err(BadParameter::invalid("workload", "a node is no workload")),
         "Service" => "",
-        // The metrics of its pods cannot tell it from a Deployment.
-        "Rollout" => "Deployment",
         other => other,
     };
     let [name, cluster, namespace, kind, environment] =
@@ -117,6 +118,10 @@ fn in_inventory(filter: &Filter<'_>, inventory: &Inventory, wanted: &Id) -> BTre
         let is_named = match &*wanted.kind {
             "" => id.name == wanted.name || entry.services().contains(&*wanted.name),
             "Pod" | "ReplicaSet" | "Job" => id.name == wanted.name && id.kind == wanted.kind,
+            // Without a series about the owners of ReplicaSets, a Rollout looks like a Deployment.
+            "Rollout" | "Deployment" if ["Rollout", "Deployment"].contains(&&*id.kind) => {
+                id.name == wanted.name
+            }
             kind => id.name == wanted.name && (id.kind.is_empty() || id.kind.eq_ignore_ascii_case(kind)),
         };
         is_named && (!id.kind.is_empty() || fits(&wanted.environment, &id.environment))

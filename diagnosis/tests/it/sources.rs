@@ -12,7 +12,7 @@ fn a_mistake_in_a_row_is_named() {
         ("side: service, count: c, match: 'a=\"b\"'", "invalid selector"),
         ("side: service, count: c, failures: ['{a=~\"(\"}']", "invalid selector"),
         ("side: service, count: c, match: other", "must not name a metric"),
-        ("side: service, count: c, server: {name: [a.b]}", "\"a.b\" is not a label name"),
+        ("side: service, count: c, server: {name: [a-b]}", "\"a-b\" is not a label name"),
         ("side: service, count: c, server: {namespace: [n]}", "need `name`, `pod` or `host`"),
         ("side: service, count: c, client: {name: [n]}", "has no `client`"),
         ("side: service, count: c, failures: [a, a, a, a, a, a, a, a, a]", "at most 8"),

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow};
-use sextant_proto::QueryLanguage;
-use sextant_rule_pack::{ALIGNED_GROUPS, files};
-use sextant_rules::{Inputs, RuleGroup, RuleKind, parse_file};
+use sextant_rule_pack::{files, parse};
+use sextant_rules::{Inputs, RuleGroup, RuleKind};
 use sextant_sources::Table;
 
 use crate::OWN_SOURCE;
@@ -26,9 +25,7 @@ impl Rules {
         };
         let mut groups = Vec::new();
         for (name, text) in files {
-            groups.extend(
-                parse_file(&name, &text, QueryLanguage::PromQl).map_err(|errors| anyhow!("{errors}"))?,
-            );
+            groups.extend(parse(&name, &text).map_err(|errors| anyhow!("{errors}"))?);
         }
         let rules = groups.iter().flat_map(|group| &group.rules);
         let rules = Vec::from_iter(rules.map(|rule| (rule, Inputs::of(&rule.expr, rule.language))));
@@ -58,7 +55,6 @@ impl Rules {
             kept.insert(name);
         }
         for group in &mut groups {
-            group.aligned |= ALIGNED_GROUPS.contains(&&*group.name);
             group.rules.retain(|rule| kept.contains(&rule.name));
         }
         groups.retain(|group| !group.rules.is_empty());

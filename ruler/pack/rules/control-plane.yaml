@@ -13,9 +13,11 @@ groups:
             and on (cluster, job, instance) max_over_time(up{job=~"apiserver|etcd|kube-etcd|kube-scheduler|kube-controller-manager"}[6h]) == 1
           )
           unless on (cluster, job) label_replace(
-            max_over_time(sextant:workload_crash_loop:cause{namespace="kube-system"}[5m]), "job", "$1$2", "workload", "kube-(apiserver)|(.+)")
+            max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing", severity="critical", namespace="kube-system"}[3m]),
+            "job", "$1$2", "workload", "kube-(apiserver)|(.+)")
           unless on (cluster, job) label_replace(
-            max_over_time(sextant:workload_crash_loop:cause{namespace="kube-system", workload="etcd"}[5m]), "job", "kube-etcd", "", "")
+            max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing", severity="critical", namespace="kube-system", workload="etcd"}[3m]),
+            "job", "kube-etcd", "", "")
           unless on (cluster) sextant_silent_since_seconds{scope=~"objects|cluster|observer", alert!=""}
         for: 5m
         labels: {severity: critical}
@@ -28,7 +30,7 @@ groups:
       - alert: APIServerErrors
         expr: |
           (sum by (cluster) (rate(apiserver_request_total{job=~"apiserver|kubernetes", code=~"5.."}[5m])) > 0.1)
-          / sum by (cluster) (rate(apiserver_request_total{job=~"apiserver|kubernetes"}[5m])) > 0.05
+          / sum by (cluster) (rate(apiserver_request_total{job=~"apiserver|kubernetes"}[5m])) > 0.05 # threshold
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -43,7 +45,7 @@ groups:
                 job=~"apiserver|kubernetes", verb=~"GET|POST|PUT|PATCH|APPLY|DELETE", scope="resource", subresource=~"|status", le=~"1([.]0)?"}[5m]))
             / sum by (cluster) (rate(apiserver_request_sli_duration_seconds_count{
                 job=~"apiserver|kubernetes", verb=~"GET|POST|PUT|PATCH|APPLY|DELETE", scope="resource", subresource=~"|status"}[5m]))
-          > 0.05
+          > 0.05 # threshold
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -55,7 +57,8 @@ groups:
 
       - alert: SchedulerQueueBacklog
         # Pods that fit no node wait in other queues, and raise WorkloadPodsPending. A standby scheduler keeps them all in this one.
-        expr: min by (cluster) (scheduler_pending_pods{queue="active"}) > 50
+        expr: |
+          min by (cluster) (scheduler_pending_pods{queue="active"}) > 50 # threshold
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -73,7 +76,8 @@ groups:
           runbook_url: '{{ $externalURL }}/runbooks/EtcdWithoutLeader'
 
       - alert: EtcdAlmostFull
-        expr: max by (cluster) (etcd_mvcc_db_total_size_in_bytes{job=~"etcd|kube-etcd"} / (etcd_server_quota_backend_bytes{job=~"etcd|kube-etcd"} > 0)) > 0.85
+        expr: |
+          max by (cluster) (etcd_mvcc_db_total_size_in_bytes{job=~"etcd|kube-etcd"} / (etcd_server_quota_backend_bytes{job=~"etcd|kube-etcd"} > 0)) > 0.85 # threshold
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -86,7 +90,7 @@ groups:
       - alert: ClusterDNSErrors
         expr: |
           (sum by (cluster) (rate(coredns_dns_responses_total{rcode="SERVFAIL"}[5m])) > 1)
-          / sum by (cluster) (rate(coredns_dns_responses_total[5m])) > 0.1
+          / sum by (cluster) (rate(coredns_dns_responses_total[5m])) > 0.1 # threshold
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -14,7 +14,7 @@ groups:
       - alert: RedisConnectionsExhausted
         expr: |
           max by (cluster, namespace, pod, job, instance) (redis_connected_clients)
-          / max by (cluster, namespace, pod, job, instance) (redis_config_maxclients or redis_max_clients) >= 0.9
+          / max by (cluster, namespace, pod, job, instance) (redis_config_maxclients or redis_max_clients) >= 0.9 # threshold
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -25,7 +25,7 @@ groups:
       - alert: RedisMemoryFull
         # A cache that evicts keys is meant to be full.
         expr: |
-          max by (cluster, namespace, pod, job, instance) (redis_memory_used_bytes / (redis_memory_max_bytes > 0)) > 0.9
+          max by (cluster, namespace, pod, job, instance) (redis_memory_used_bytes / (redis_memory_max_bytes > 0)) > 0.9 # threshold
           unless on (cluster, namespace, pod, job, instance) (
             redis_instance_info{maxmemory_policy=~"allkeys-.+"} or increase(redis_evicted_keys_total[10m]) > 0)
         for: 5m
@@ -59,7 +59,7 @@ groups:
         expr: |
           sum by (cluster, namespace, pod, job, instance) (pg_stat_database_numbackends)
           / sum by (cluster, namespace, pod, job, instance) (
-            pg_settings_max_connections - pg_settings_superuser_reserved_connections or pg_settings_max_connections) >= 0.9
+            pg_settings_max_connections - pg_settings_superuser_reserved_connections or pg_settings_max_connections) >= 0.9 # threshold
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -68,7 +68,8 @@ groups:
           runbook_url: '{{ $externalURL }}/runbooks/PostgreSQLConnectionsExhausted'
 
       - alert: PostgreSQLIdleTransaction
-        expr: max by (cluster, namespace, pod, job, instance) (pg_stat_activity_max_tx_duration{state=~"idle in transaction.*"}) > 600
+        expr: |
+          max by (cluster, namespace, pod, job, instance) (pg_stat_activity_max_tx_duration{state=~"idle in transaction.*"}) > 600 # threshold
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -77,7 +78,8 @@ groups:
           runbook_url: '{{ $externalURL }}/runbooks/PostgreSQLIdleTransaction'
 
       - alert: PostgreSQLReplicaLagging
-        expr: max by (cluster, namespace, pod, job, instance) (pg_stat_replication_pg_wal_lsn_diff) > 2 ^ 30
+        expr: |
+          max by (cluster, namespace, pod, job, instance) (pg_stat_replication_pg_wal_lsn_diff) > 1073741824 # threshold
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -97,7 +99,8 @@ groups:
           runbook_url: '{{ $externalURL }}/runbooks/MySQLDown'
 
       - alert: MySQLConnectionsExhausted
-        expr: max by (cluster, namespace, pod, job, instance) (mysql_global_status_threads_connected / mysql_global_variables_max_connections) >= 0.9
+        expr: |
+          max by (cluster, namespace, pod, job, instance) (mysql_global_status_threads_connected / mysql_global_variables_max_connections) >= 0.9 # threshold
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -120,7 +123,7 @@ groups:
       - alert: MySQLReplicaLagging
         expr: |
           max by (cluster, namespace, pod, job, instance) (
-            (mysql_slave_status_seconds_behind_master or mysql_slave_status_seconds_behind_source) unless mysql_slave_status_sql_delay > 0) > 60
+            (mysql_slave_status_seconds_behind_master or mysql_slave_status_seconds_behind_source) unless mysql_slave_status_sql_delay > 0) > 60 # threshold
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -136,7 +139,7 @@ groups:
           sum by (cluster, namespace, job, consumergroup, topic) (
             max by (cluster, namespace, job, consumergroup, topic, partition) (
               kafka_consumergroup_lag > 1 unless kafka_consumergroup_lag < 60 * deriv(kafka_consumergroup_current_offset[5m]))
-          ) > 100
+          ) > 100 # threshold
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -168,7 +171,8 @@ groups:
 
       - alert: NGINXConnectionsExhausted
         # The status page does not read both counters at the same instant.
-        expr: sum by (cluster, namespace, pod, job, instance) (rate(nginx_connections_accepted[5m]) - rate(nginx_connections_handled[5m])) > 0.02
+        expr: |
+          sum by (cluster, namespace, pod, job, instance) (rate(nginx_connections_accepted[5m]) - rate(nginx_connections_handled[5m])) > 0.02 # threshold
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -182,7 +186,7 @@ groups:
         # Seconds waited per second are the mean number of waiting clients.
         expr: |
           sum by (cluster, namespace, pod, job, instance) (
-            pgbouncer_pools_client_waiting_connections or hikaricp_connections_pending or rate(go_sql_wait_duration_seconds_total[2m])) >= 1
+            pgbouncer_pools_client_waiting_connections or hikaricp_connections_pending or rate(go_sql_wait_duration_seconds_total[2m])) >= 1 # threshold
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -7,7 +7,8 @@ groups:
         expr: |
           group by (cluster, node) (kube_node_status_condition{condition="Ready", status="true"} == 0)
           unless on (cluster, node) kube_node_spec_unschedulable == 1
-          unless on (cluster, node) sextant_silent_since_seconds{scope="node", alert!~"|NodeNotReady"}
+          unless on (cluster, node) sextant_silent_since_seconds{scope="node", alert!~"|NodeNotReady|NodeSilent"}
+          unless on (cluster, node) ALERTS{alertname="NodeSilent", alertstate="firing"}
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -30,6 +31,30 @@ groups:
             its agent has failed.
           runbook_url: '{{ $externalURL }}/runbooks/NodeSilent'
 
+      - alert: NodeDownWhileCordoned
+        # The excuse of maintenance expires. It comes before the alerts about pods.
+        expr: |
+          group by (cluster, node) (kube_node_status_condition{condition="Ready", status="true"} == 0)
+          and on (cluster, node) kube_node_spec_unschedulable == 1
+        for: 13m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The cordoned node {{ $labels.node }} stays down'
+          description: 'Node {{ $labels.node }} is cordoned and not ready, and has neither returned nor been removed.'
+          runbook_url: '{{ $externalURL }}/runbooks/NodeDownWhileCordoned'
+
+      - alert: NodeFlapping
+        expr: |
+          max by (cluster, node) (changes(kube_node_status_condition{condition="Ready", status="true"}[15m])) > 2 # threshold
+          unless on (cluster, node) kube_node_spec_unschedulable == 1
+          unless on (cluster, node) ALERTS{alertname=~"NodeNotReady|NodeSilent", alertstate="firing"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Node {{ $labels.node }} keeps losing its readiness'
+          description: 'The readiness of node {{ $labels.node }} has changed {{ $value }} times in 15 minutes.'
+          runbook_url: '{{ $externalURL }}/runbooks/NodeFlapping'
+
       - alert: NodeUnderPressure
         expr: |
           group by (cluster, node, condition) (kube_node_status_condition{condition=~"(Memory|Disk|PID)Pressure", status="true"} == 1)
@@ -45,7 +70,7 @@ groups:
 
       - alert: NodeCPUSaturated
         expr: |
-          1 - avg by (cluster, instance, node) (sum by (cluster, instance, node, job, cpu) (rate(node_cpu_seconds_total{mode=~"idle|iowait"}[5m]))) > 0.9
+          1 - avg by (cluster, instance, node) (sum by (cluster, instance, node, job, cpu) (rate(node_cpu_seconds_total{mode=~"idle|iowait"}[5m]))) > 0.9 # threshold
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -57,7 +82,8 @@ groups:
         # An SSD can be busy all the time and still have room, so its queue must be long too.
         expr: |
           max by (cluster, instance, node, device) (
-            rate(node_disk_io_time_weighted_seconds_total[5m]) > 10 and rate(node_disk_io_time_seconds_total[5m]) > 0.9
+            rate(node_disk_io_time_weighted_seconds_total[5m]) > 10 # threshold
+            and rate(node_disk_io_time_seconds_total[5m]) > 0.9
           )
         for: 15m
         labels: {severity: warning}
@@ -70,8 +96,8 @@ groups:
         # Virtual interfaces state no speed, or one that does not limit them.
         expr: |
           max by (cluster, instance, node, device) (
-               rate(node_network_receive_bytes_total{device!~"lo|(veth|cali|lxc|tun|tap).*"}[5m]) / (node_network_speed_bytes > 0) > 0.9
-            or rate(node_network_transmit_bytes_total{device!~"lo|(veth|cali|lxc|tun|tap).*"}[5m]) / (node_network_speed_bytes > 0) > 0.9
+               rate(node_network_receive_bytes_total{device!~"lo|(veth|cali|lxc|tun|tap).*"}[5m]) / (node_network_speed_bytes > 0) > 0.9 # threshold
+            or rate(node_network_transmit_bytes_total{device!~"lo|(veth|cali|lxc|tun|tap).*"}[5m]) / (node_network_speed_bytes > 0) > 0.9 # threshold
           )
         for: 15m
         labels: {severity: warning}
@@ -134,8 +160,8 @@ groups:
 
   - name: volumes
     rules:
-      # With WaitForFirstConsumer, a claim is pending until its pod has a node. WorkloadPodsPending covers that.
-      - record: sextant:claim_unbound:info
+      - alert: VolumeClaimUnbound
+        # With WaitForFirstConsumer, a claim is pending until its pod has a node. WorkloadPodsPending covers that.
         expr: |
           group by (cluster, namespace, persistentvolumeclaim) (
                kube_persistentvolumeclaim_status_phase{phase="Lost"} == 1
@@ -144,8 +170,6 @@ groups:
                  kube_persistentvolumeclaim_info and on (cluster, storageclass) kube_storageclass_info{volume_binding_mode="WaitForFirstConsumer"}
                )
           )
-      - alert: VolumeClaimUnbound
-        expr: sextant:claim_unbound:info
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -155,16 +179,50 @@ groups:
             mount it cannot start.
           runbook_url: '{{ $externalURL }}/runbooks/VolumeClaimUnbound'
 
-      - alert: VolumeFillingUp
+      - alert: VolumeFailed
+        expr: group by (cluster, persistentvolume) (kube_persistentvolume_status_phase{phase=~"Failed|Pending"} == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Volume {{ $labels.persistentvolume }} has failed'
+          description: 'The PersistentVolume {{ $labels.persistentvolume }} could not be provisioned or reclaimed.'
+          runbook_url: '{{ $externalURL }}/runbooks/VolumeFailed'
+
+      - alert: VolumeAlmostFull
+        # A block device reports no use.
         expr: |
           min by (cluster, namespace, persistentvolumeclaim) (
-               kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.05
-            or kubelet_volume_stats_inodes_free / kubelet_volume_stats_inodes < 0.05
-            or kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.25
-               and predict_linear(kubelet_volume_stats_available_bytes[3h], 86400) < 0
+               kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.03 # threshold
+               unless kubelet_volume_stats_used_bytes == 0
+            or kubelet_volume_stats_inodes_free / kubelet_volume_stats_inodes < 0.03 # threshold
           )
           unless on (cluster, namespace, persistentvolumeclaim) (
                kube_persistentvolumeclaim_access_mode{access_mode="ReadOnlyMany"}
+            or kube_persistentvolumeclaim_labels{label_excluded_from_alerts="true"}
+          )
+        for: 1m
+        keep_firing_for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is almost full'
+          description: >-
+            The volume of {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} of its
+            space or inodes left.
+          runbook_url: '{{ $externalURL }}/runbooks/VolumeAlmostFull'
+
+      - alert: VolumeFillingUp
+        expr: |
+          min by (cluster, namespace, persistentvolumeclaim) (
+               kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.05 # threshold
+            or kubelet_volume_stats_inodes_free / kubelet_volume_stats_inodes < 0.05 # threshold
+            or kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.25
+               and predict_linear(kubelet_volume_stats_available_bytes[3h], 86400) < 0
+            or kubelet_volume_stats_inodes_free / kubelet_volume_stats_inodes < 0.25
+               and kubelet_volume_stats_inodes_free < 24 * (kubelet_volume_stats_inodes_free offset 1h - kubelet_volume_stats_inodes_free)
+          )
+          unless on (cluster, namespace, persistentvolumeclaim) (
+               ALERTS{alertname="VolumeAlmostFull", alertstate="firing"}
+            or kube_persistentvolumeclaim_access_mode{access_mode="ReadOnlyMany"}
             or kube_persistentvolumeclaim_labels{label_excluded_from_alerts="true"}
           )
         for: 10m

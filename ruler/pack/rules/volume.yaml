@@ -10,7 +10,7 @@ groups:
         expr: |
           max by (cluster, namespace, signal, workload, metric, label) (
             (
-              sextant_usage_label_values{metric!~"kube_.*"} >= 1000
+              sextant_usage_label_values{metric!~"kube_.*"} >= 1000 # threshold
               or sextant_usage_label_values{metric!~"kube_.*"} and on (cluster, namespace, signal)
                 increase(sextant_usage_rejected_rows_total{reason=~"series_limit|stream_limit"}[5m]) > 0
             )
@@ -35,7 +35,7 @@ groups:
       - alert: LogFlood
         expr: |
           (
-            sum by (cluster, namespace) (irate(sextant_usage_bytes_total{signal="logs"}[3m])) > 100e3
+            sum by (cluster, namespace) (irate(sextant_usage_bytes_total{signal="logs"}[3m])) > 100e3 # threshold
             > 5 * (
               0 * group by (cluster, namespace) (sextant_usage_bytes_total{signal="logs"})
                 unless on (cluster, namespace) last_over_time(sextant_usage_bytes_total{signal="logs"}[2h] offset 30m)

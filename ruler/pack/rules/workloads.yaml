@@ -1,22 +1,64 @@
 # One alert per workload and incident. A crash loop hides a stuck rollout, which hides pending pods, which hide unready ones.
+# An alert defers only to the series ALERTS, since users can turn off or delay any other. They can change a number before `# threshold`.
 # Series are matched with `and` and `unless`, which tolerate duplicates.
 groups:
   # Names each pod's workload as the table `resources` does.
   - name: pod-owners
     interval: 30s
     rules:
-      # A Deployment adds a hash of these characters to the names of its ReplicaSets.
-      - record: sextant:pod_workload:info
-        labels: {workload_type: deployment}
+      # The controllers that may have an owner. A Deployment keeps many ReplicaSets that neither have nor want pods.
+      - record: sextant:controller:info
         expr: |
-          group by (cluster, namespace, pod, workload) (label_replace(
-            kube_pod_info{created_by_kind="ReplicaSet", created_by_name=~".+-[4-9bcdf]{5,10}"},
-            "workload", "$1", "created_by_name", "(.+)-.+"))
-      - record: sextant:pod_workload:info
-        labels: {workload_type: replicaset}
+          group by (cluster, namespace, replicaset, replicationcontroller, job_name) (
+               kube_replicaset_spec_replicas > 0
+            or kube_replicationcontroller_spec_replicas > 0
+            or kube_job_status_start_time
+            or label_join(group by (cluster, namespace, created_by_name) (kube_pod_info{created_by_kind="ReplicaSet"}), "replicaset", "", "created_by_name")
+            or label_join(group by (cluster, namespace, created_by_name) (kube_pod_info{created_by_kind="ReplicationController"}),
+                 "replicationcontroller", "", "created_by_name")
+            or label_join(group by (cluster, namespace, created_by_name) (kube_pod_info{created_by_kind="Job"}), "job_name", "", "created_by_name")
+          )
+      # Its owner, or else itself. Without a series about its owners, a Deployment's hash or a CronJob's time is cut off its name.
+      # Older versions of `kubectl create job --from` do not mark the CronJob as the controller.
+      - record: sextant:controller_workload:info
         expr: |
-          group by (cluster, namespace, pod, workload) (label_join(
-            kube_pod_info{created_by_kind="ReplicaSet", created_by_name!~".+-[4-9bcdf]{5,10}"}, "workload", "", "created_by_name"))
+          topk by (cluster, namespace, replicaset, replicationcontroller, job_name) (1,
+            group by (cluster, namespace, replicaset, replicationcontroller, job_name, workload, owner_kind) (
+              label_join(
+                (
+                     kube_replicaset_owner{owner_name!~"|<none>", owner_is_controller!="false"}
+                  or kube_replicationcontroller_owner{owner_name!~"|<none>", owner_is_controller!="false"}
+                  or kube_job_owner{owner_name!~"|<none>", owner_is_controller!="false"}
+                  or kube_job_owner{owner_kind="CronJob"}
+                ) and on (cluster, namespace, replicaset, replicationcontroller, job_name) sextant:controller:info,
+                "workload", "", "owner_name")
+              or on (cluster, namespace, replicaset, replicationcontroller, job_name) (
+                   label_replace(label_replace(sextant:controller:info{replicaset=~".+-[4-9bcdf]{5,10}"},
+                     "workload", "$1", "replicaset", "(.+)-.+"), "owner_kind", "Deployment", "", "")
+                or label_replace(label_replace(sextant:controller:info{job_name=~".+-[0-9]{8}"},
+                     "workload", "$1", "job_name", "(.+)-.+"), "owner_kind", "CronJob", "", "")
+              ) unless on (cluster, namespace, replicaset, job_name) (
+                kube_replicaset_owner{owner_name=~"|<none>"} or kube_replicaset_owner{owner_is_controller="false"} or kube_job_owner
+              )
+              or on (cluster, namespace, replicaset, replicationcontroller, job_name)
+                label_join(sextant:controller:info, "workload", "", "replicaset", "replicationcontroller", "job_name")
+            )
+          )
+      - record: sextant:pod_workload:info
+        expr: |
+          group by (cluster, namespace, pod, workload, workload_type) (
+            kube_pod_info{created_by_kind="ReplicaSet"} * on (cluster, namespace, created_by_name) group_left (workload, workload_type)
+              topk by (cluster, namespace, created_by_name) (1, label_replace(label_replace(label_join(label_join(
+                sextant:controller_workload:info{replicaset!=""}, "created_by_name", "", "replicaset"), "workload_type", "", "owner_kind"),
+                "workload_type", "deployment", "owner_kind", "Deployment"), "workload_type", "replicaset", "owner_kind", ""))
+            or kube_pod_info{created_by_kind="ReplicationController"} * on (cluster, namespace, created_by_name) group_left (workload, workload_type)
+              topk by (cluster, namespace, created_by_name) (1, label_replace(label_join(label_join(
+                sextant:controller_workload:info{replicationcontroller!=""}, "created_by_name", "", "replicationcontroller"), "workload_type", "", "owner_kind"),
+                "workload_type", "ReplicationController", "owner_kind", ""))
+            or label_join(label_join(
+              kube_pod_info{created_by_kind!~"|<none>|ReplicaSet|ReplicationController|StatefulSet|DaemonSet|Job|Node"},
+              "workload", "", "created_by_name"), "workload_type", "", "created_by_kind")
+          )
       - record: sextant:pod_workload:info
         labels: {workload_type: statefulset}
         expr: |
@@ -27,12 +69,13 @@ groups:
         expr: |
           group by (cluster, namespace, pod, workload) (label_join(
             kube_pod_info{created_by_kind="DaemonSet"}, "workload", "", "created_by_name"))
-      # A CronJob adds the scheduled time to the names of its Jobs.
       - record: sextant:pod_workload:info
         labels: {workload_type: job}
         expr: |
-          group by (cluster, namespace, pod, workload) (label_replace(
-            kube_pod_info{created_by_kind="Job"}, "workload", "$1", "created_by_name", "(.+?)(?:-[0-9]{8})?"))
+          group by (cluster, namespace, pod, workload) (
+            kube_pod_info{created_by_kind="Job"} * on (cluster, namespace, created_by_name) group_left (workload)
+            topk by (cluster, namespace, created_by_name) (1, label_join(sextant:controller_workload:info{job_name!=""}, "created_by_name", "", "job_name"))
+          )
       # A static pod's name ends in its node's. Lacking backreferences, the pattern drops as many words as the node's name has, up to ten.
       - record: sextant:pod_workload:info
         labels: {workload_type: staticpod}
@@ -45,11 +88,17 @@ groups:
         labels: {workload_type: barepod}
         expr: |
           group by (cluster, namespace, pod, workload) (label_join(kube_pod_info{created_by_kind=~"|<none>"}, "workload", "", "pod"))
-      - record: sextant:pod_workload:info
+
+  - name: teams
+    rules:
+      # The built-in alerts get this label. It must stay while a cluster is silent, or they would change their route.
+      - record: sextant:namespace_team:info
         expr: |
-          group by (cluster, namespace, pod, workload, workload_type) (label_join(label_join(
-            kube_pod_info{created_by_kind!~"|<none>|ReplicaSet|StatefulSet|DaemonSet|Job|Node"},
-            "workload", "", "created_by_name"), "workload_type", "", "created_by_kind"))
+          topk by (cluster, namespace) (1, group by (cluster, namespace, team) (
+            kube_namespace_team
+            or on (cluster, namespace) label_join(kube_namespace_labels{label_team!=""}, "team", "", "label_team")
+            or on (cluster, namespace) (last_over_time(kube_namespace_team[1h]) unless on (cluster) kube_namespace_created)
+          ))
 
   - name: crash-loops
     interval: 15s
@@ -74,9 +123,10 @@ groups:
                  unless kube_pod_init_container_status_restarts_total - kube_pod_init_container_status_restarts_total offset 1h < 3
             )
             or changes(kube_pod_container_status_restarts_total[10m]) >= 4 and changes(kube_pod_container_status_restarts_total[2m]) > 0
+            or changes(kube_pod_init_container_status_restarts_total[10m]) >= 4 and changes(kube_pod_init_container_status_restarts_total[2m]) > 0
           )
-      # As for the kubelet, a loop ends with its pod or after ten minutes without a crash. The value is 2 if memory ran out, else 1.
-      - record: sextant:workload_crash_loop:cause
+      - alert: WorkloadCrashLooping
+        # As for the kubelet, a loop ends with its pod or after ten minutes without a crash. The value is 2 if memory ran out, else 1.
         expr: |
           max by (cluster, namespace, workload) (
             (
@@ -92,8 +142,6 @@ groups:
               unless on (cluster, namespace, pod, uid) kube_pod_deletion_timestamp
             )
           )
-      - alert: WorkloadCrashLooping
-        expr: sextant:workload_crash_loop:cause
         # Bridges the time that a replaced pod needs to crash again.
         keep_firing_for: 2m
         labels: {severity: critical}
@@ -121,7 +169,7 @@ groups:
               and on (cluster, namespace, pod) kube_pod_completion_time > time() - 1800
             )
           )
-          unless max_over_time(sextant:workload_crash_loop:cause[30m])
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[28m])
         # Long enough to tell a single kill from the start of a loop.
         for: 5m
         labels: {severity: warning}
@@ -131,8 +179,8 @@ groups:
             The kernel killed a container of {{ $labels.namespace }}/{{ $labels.workload }} for lack of memory in the last 30 minutes.
           runbook_url: '{{ $externalURL }}/runbooks/WorkloadOOMKilled'
 
-      # A StatefulSet or DaemonSet may be updated in part on purpose, so it is stuck only if it also lacks pods.
-      - record: sextant:workload_rollout_stuck:info
+      - alert: WorkloadRolloutStuck
+        # A StatefulSet or DaemonSet may be updated in part on purpose, so it is stuck only if it also lacks pods.
         expr: |
           group by (cluster, namespace, workload) (
             label_join(
@@ -151,10 +199,13 @@ groups:
               and kube_daemonset_status_updated_number_scheduled == kube_daemonset_status_updated_number_scheduled offset 10m
               and kube_daemonset_metadata_generation == kube_daemonset_metadata_generation offset 10m,
               "workload", "", "daemonset")
+            or label_join(
+                 kube_deployment_status_observed_generation < (kube_deployment_metadata_generation offset 10m <= kube_deployment_metadata_generation)
+              or kube_statefulset_status_observed_generation < (kube_statefulset_metadata_generation offset 10m <= kube_statefulset_metadata_generation),
+              "workload", "", "deployment", "statefulset")
           )
-      - alert: WorkloadRolloutStuck
-        expr: sextant:workload_rollout_stuck:info unless max_over_time(sextant:workload_crash_loop:cause[5m])
-        for: 5m
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
+        for: 3m
         labels: {severity: warning}
         annotations:
           summary: 'The rollout of {{ $labels.namespace }}/{{ $labels.workload }} is stuck'
@@ -163,34 +214,37 @@ groups:
             do not become ready.
           runbook_url: '{{ $externalURL }}/runbooks/WorkloadRolloutStuck'
 
-      # Pods that are being deleted, wait on purpose, or suffer from something that has its own alert.
+      # Pods whose node or claim has a firing alert. A drained node should have only those of DaemonSets and static pods.
+      - record: sextant:pod_explained:info
+        expr: |
+          group by (cluster, namespace, pod) (
+               kube_pod_info and on (cluster, node) ALERTS{alertname=~"NodeNotReady|NodeSilent", alertstate="firing"}
+            or kube_pod_info{created_by_kind=~"DaemonSet|Node"} and on (cluster, node) ALERTS{alertname="NodeDownWhileCordoned", alertstate="firing"}
+            or kube_pod_spec_volumes_persistentvolumeclaims_info
+               and on (cluster, namespace, persistentvolumeclaim) ALERTS{alertname="VolumeClaimUnbound", alertstate="firing"}
+          )
+      # Also those that wait on purpose, or are being deleted and not yet five minutes overdue.
       - record: sextant:pod_excused:info
         expr: |
           group by (cluster, namespace, pod) (
-               kube_pod_deletion_timestamp
-            or kube_pod_status_reason{reason="SchedulingGated"} == 1
-            or kube_pod_info and on (cluster, node) kube_node_status_condition{condition="Ready", status="true"} == 0
-            or kube_pod_info and on (cluster, node) sextant_silent_since_seconds{scope="node", alert!=""}
-            or kube_pod_spec_volumes_persistentvolumeclaims_info and on (cluster, namespace, persistentvolumeclaim) sextant:claim_unbound:info
+            sextant:pod_explained:info or kube_pod_deletion_timestamp > time() - 300 or kube_pod_status_reason{reason="SchedulingGated"} == 1
           )
-      - record: sextant:workload_pods_pending:count
+      - alert: WorkloadPodsPending
+        # It waits a minute longer than the alert that hides it, and so do the next two.
         expr: |
           count by (cluster, namespace, workload) (
             sextant:pod_workload:info
             and on (cluster, namespace, pod) (kube_pod_status_phase{phase="Pending"} == 1 and kube_pod_status_phase{phase="Pending"} offset 10m == 1)
             unless on (cluster, namespace, pod) sextant:pod_excused:info
           )
-      - alert: WorkloadPodsPending
-        expr: |
-          sextant:workload_pods_pending:count
-          unless max_over_time(sextant:workload_crash_loop:cause[5m])
-          unless sextant:workload_rollout_stuck:info
-        for: 5m
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
+          unless on (cluster, namespace, workload) ALERTS{alertname="WorkloadRolloutStuck", alertstate="firing"}
+        for: 4m
         labels: {severity: warning}
         annotations:
           summary: 'Pods of {{ $labels.namespace }}/{{ $labels.workload }} do not start'
           description: >-
-            {{ $labels.namespace }}/{{ $labels.workload }} has had pending pods for 15 minutes ({{ $value }} now). They lack a node,
+            {{ $labels.namespace }}/{{ $labels.workload }} has had pending pods for 14 minutes ({{ $value }} now). They lack a node,
             an image, a volume or configuration.
           runbook_url: '{{ $externalURL }}/runbooks/WorkloadPodsPending'
 
@@ -199,12 +253,11 @@ groups:
           count by (cluster, namespace, workload) (
             sextant:pod_workload:info{workload_type!="job"}
             and on (cluster, namespace, pod) (kube_pod_status_ready{condition="false"} == 1 and kube_pod_status_ready{condition="false"} offset 10m == 1)
-            and on (cluster, namespace, pod) kube_pod_status_phase{phase="Running"} == 1
+            and on (cluster, namespace, pod) kube_pod_status_phase{phase=~"Running|Unknown"} == 1
             unless on (cluster, namespace, pod) sextant:pod_excused:info
           )
-          unless max_over_time(sextant:workload_crash_loop:cause[5m])
-          unless sextant:workload_rollout_stuck:info
-          unless sextant:workload_pods_pending:count
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
+          unless on (cluster, namespace, workload) ALERTS{alertname=~"WorkloadRolloutStuck|WorkloadPodsPending", alertstate="firing"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -214,31 +267,64 @@ groups:
             They get no traffic.
           runbook_url: '{{ $externalURL }}/runbooks/WorkloadPodsNotReady'
 
-      - alert: WorkloadPodsMissing
-        # Pods that exist have the alerts above. A StatefulSet creates the next pod only when the others are ready.
+      # Wanted less available pods, for every controller that states both. A Deployment stands for its ReplicaSets.
+      - record: sextant:workload_pods_missing:count
         expr: |
           max by (cluster, namespace, workload) (
             label_join(
-              kube_deployment_spec_replicas - kube_deployment_status_replicas_available > 0
-              unless kube_deployment_status_replicas >= kube_deployment_spec_replicas,
-              "workload", "", "deployment")
-            or label_join(
-              kube_statefulset_replicas - kube_statefulset_status_replicas_available > 0
-              unless kube_statefulset_status_replicas > kube_statefulset_status_replicas_available,
-              "workload", "", "statefulset")
-            or label_join(
-              kube_daemonset_status_desired_number_scheduled - kube_daemonset_status_number_available > 0
-              unless kube_daemonset_status_current_number_scheduled >= kube_daemonset_status_desired_number_scheduled,
-              "workload", "", "daemonset")
+                 kube_deployment_spec_replicas - kube_deployment_status_replicas_available > 0
+              or kube_statefulset_replicas - kube_statefulset_status_replicas_available > 0
+              or kube_statefulset_replicas - kube_statefulset_status_replicas_ready > 0
+              or kube_daemonset_status_desired_number_scheduled - kube_daemonset_status_number_available > 0,
+              "workload", "", "deployment", "statefulset", "daemonset")
+            or sum by (cluster, namespace, workload) (
+              topk by (cluster, namespace, replicaset, replicationcontroller, job_name) (1, sextant:controller_workload:info{owner_kind!="Deployment", job_name=""})
+              * on (cluster, namespace, replicaset, replicationcontroller, job_name) group_left () max by (cluster, namespace, replicaset, replicationcontroller, job_name) (
+                   kube_replicaset_spec_replicas - kube_replicaset_status_ready_replicas
+                or kube_replicationcontroller_spec_replicas - kube_replicationcontroller_status_ready_replicas
+              )
+            ) > 0
           )
-          unless max_over_time(sextant:workload_crash_loop:cause[5m])
+      - alert: WorkloadPodsMissing
+        # Pods that are not created count at once. A StatefulSet creates the next only when the others are ready.
+        # For any other reason it waits six minutes more, so that the alerts above come first, and until a rollout stands still.
+        expr: |
+          (
+            sextant:workload_pods_missing:count and on (cluster, namespace, workload) (
+              label_join(
+                   kube_deployment_status_replicas < kube_deployment_spec_replicas
+                or kube_statefulset_status_replicas < kube_statefulset_replicas
+                   and kube_statefulset_status_replicas <= kube_statefulset_status_replicas_available
+                or kube_daemonset_status_current_number_scheduled < kube_daemonset_status_desired_number_scheduled,
+                "workload", "", "deployment", "statefulset", "daemonset")
+              or sextant:controller_workload:info{owner_kind!="Deployment", job_name=""} and on (cluster, namespace, replicaset, replicationcontroller, job_name) (
+                   kube_replicaset_status_replicas < kube_replicaset_spec_replicas
+                or kube_replicationcontroller_status_replicas < kube_replicationcontroller_spec_replicas
+              )
+            )
+            or sextant:workload_pods_missing:count and sextant:workload_pods_missing:count offset 6m
+              unless sextant:workload_pods_missing:count <= count by (cluster, namespace, workload) (
+                sextant:pod_workload:info and on (cluster, namespace, pod) sextant:pod_explained:info
+              )
+              unless on (cluster, namespace, workload) ALERTS{alertname=~"WorkloadRolloutStuck|WorkloadPodsPending|WorkloadPodsNotReady", alertstate="firing"}
+              unless on (cluster, namespace, workload) (
+                label_join(
+                     kube_deployment_status_replicas_updated != kube_deployment_status_replicas_updated offset 6m
+                  or kube_statefulset_status_replicas_updated != kube_statefulset_status_replicas_updated offset 6m
+                  or kube_daemonset_status_updated_number_scheduled != kube_daemonset_status_updated_number_scheduled offset 6m,
+                  "workload", "", "deployment", "statefulset", "daemonset")
+                or sextant:controller_workload:info{owner_kind!="Deployment", replicaset!=""}
+                  and on (cluster, namespace, replicaset) kube_replicaset_spec_replicas != kube_replicaset_spec_replicas offset 6m
+              )
+          ) > 0 # threshold
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'Pods of {{ $labels.namespace }}/{{ $labels.workload }} are not created'
+          summary: '{{ $labels.namespace }}/{{ $labels.workload }} lacks pods'
           description: >-
-            {{ $labels.namespace }}/{{ $labels.workload }} has had fewer available pods than desired for 10 minutes ({{ $value }} fewer
-            now). Its FailedCreate event says why, such as Pod Security, a quota or an admission webhook.
+            {{ $labels.namespace }}/{{ $labels.workload }} has fewer available pods than it wants ({{ $value }} fewer now). They
+            are not created, cannot be deleted, or are on a node that is down.
           runbook_url: '{{ $externalURL }}/runbooks/WorkloadPodsMissing'
 
       - alert: WorkloadProbesFailing
@@ -247,12 +333,12 @@ groups:
           max by (cluster, namespace, workload, probe_type) (
             (
               sum by (cluster, namespace, pod, container, probe_type) (rate(prober_probe_total{probe_type!="Startup", result="failed"}[5m]) > 0)
-              / sum by (cluster, namespace, pod, container, probe_type) (rate(prober_probe_total[5m])) > 0.1 < 1
+              / sum by (cluster, namespace, pod, container, probe_type) (rate(prober_probe_total[5m])) < 1 > 0.1 # threshold
               and on (cluster, namespace, pod) sextant:pod_workload:info offset 10m
               unless on (cluster, namespace, pod) sextant:pod_excused:info
             ) * on (cluster, namespace, pod) group_left (workload) topk by (cluster, namespace, pod) (1, sextant:pod_workload:info)
           )
-          unless on (cluster, namespace, workload) max_over_time(sextant:workload_crash_loop:cause[5m])
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -262,9 +348,10 @@ groups:
 
       - record: sextant:workload_template_created:max
         expr: |
-          max by (cluster, namespace, workload) (label_replace(
-            kube_replicaset_created{replicaset=~".+-[4-9bcdf]{5,10}"} and kube_replicaset_spec_replicas > 0,
-            "workload", "$1", "replicaset", "(.+)-.+"))
+          max by (cluster, namespace, workload) (
+            (kube_replicaset_created and kube_replicaset_spec_replicas > 0) * on (cluster, namespace, replicaset) group_left (workload)
+            topk by (cluster, namespace, replicaset) (1, sextant:controller_workload:info{owner_kind="Deployment"})
+          )
       - alert: WorkloadRolledBack
         # A rollback reuses an older ReplicaSet, or renumbers a ControllerRevision. The last part is for kube-state-metrics, which lacks those.
         expr: |
@@ -286,21 +373,67 @@ groups:
           description: '{{ $labels.namespace }}/{{ $labels.workload }} has returned to an earlier pod template in the last 15 minutes.'
           runbook_url: '{{ $externalURL }}/runbooks/WorkloadRolledBack'
 
-      - alert: JobFailed
-        # Of a CronJob's runs, only the last finished one counts. A failure is forgotten after a day.
+      # When the last failed run began, and the last run of a CronJob that is over, which may have succeeded. A CronJob's status outlives
+      # its Jobs. A run is also over once another has replaced it, and a new run does not end the alert. A failure is forgotten after a day.
+      - record: sextant:job_ended:timestamp
         expr: |
-          group by (cluster, namespace, workload) (
-            topk by (cluster, namespace, workload) (1, label_replace(
-              kube_job_status_start_time
-              and on (cluster, namespace, job_name) (kube_job_failed{condition="true"} == 1 or kube_job_complete{condition="true"} == 1),
-              "workload", "$1", "job_name", "(.+?)(?:-[0-9]{8})?"))
-            and on (cluster, namespace, job_name) kube_job_failed{condition="true"} == 1
-            and on (cluster, namespace, job_name) (kube_job_status_start_time > time() - 86400 or kube_job_status_active offset 1d > 0)
+          max by (cluster, namespace, workload) (
+            (
+              kube_job_status_start_time and on (cluster, namespace, job_name) kube_job_failed{condition="true"} == 1
+              and on (cluster, namespace, job_name) (kube_job_status_start_time > time() - 86400 or kube_job_status_active offset 1d > 0)
+            ) * on (cluster, namespace, job_name) group_left (workload) topk by (cluster, namespace, job_name) (1, sextant:controller_workload:info{job_name!=""})
+            or label_join(
+                 kube_cronjob_status_last_schedule_time > time() - 86400 and kube_cronjob_status_active == 0
+              or kube_cronjob_status_last_schedule_time offset 5m < kube_cronjob_status_last_schedule_time
+                 and kube_cronjob_status_active == 1 and kube_cronjob_status_active offset 5m > 0,
+              "workload", "", "cronjob")
+            or ALERTS_FOR_STATE{alertname="JobFailed"} and on (cluster, namespace, workload) label_join(kube_cronjob_status_active > 0, "workload", "", "cronjob")
           )
-          unless max_over_time(sextant:workload_crash_loop:cause[5m])
+      - alert: JobFailed
+        expr: |
+          sextant:job_ended:timestamp ^ 0 unless sextant:job_ended:timestamp <= max by (cluster, namespace, workload) (
+            (kube_job_status_start_time and on (cluster, namespace, job_name) kube_job_complete{condition="true"} == 1)
+            * on (cluster, namespace, job_name) group_left (workload) topk by (cluster, namespace, job_name) (1, sextant:controller_workload:info{job_name!=""})
+            or label_join(kube_cronjob_status_last_successful_time, "workload", "", "cronjob")
+          )
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: 'The job {{ $labels.namespace }}/{{ $labels.workload }} failed'
-          description: 'The last run of {{ $labels.namespace }}/{{ $labels.workload }} used up its retries or its deadline.'
+          description: 'The last run of {{ $labels.namespace }}/{{ $labels.workload }} ended without success.'
           runbook_url: '{{ $externalURL }}/runbooks/JobFailed'
+
+      - alert: CronJobOverdue
+        # The next time follows the last run that began. A suspended CronJob has none.
+        expr: |
+          max by (cluster, namespace, workload) (label_join(
+            time() - kube_cronjob_next_schedule_time > 3600 # threshold
+            unless kube_cronjob_spec_suspend == 1,
+            "workload", "", "cronjob"))
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The CronJob {{ $labels.namespace }}/{{ $labels.workload }} does not start'
+          description: >-
+            A run of {{ $labels.namespace }}/{{ $labels.workload }} was due {{ $value | humanizeDuration }} ago. An earlier run may
+            hang, or its Job cannot be created.
+          runbook_url: '{{ $externalURL }}/runbooks/CronJobOverdue'
+
+      - alert: JobNotCompleted
+        expr: |
+          max by (cluster, namespace, workload) (
+            (
+              time() - kube_job_status_start_time > 43200 # threshold
+              unless on (cluster, namespace, job_name) (
+                kube_job_failed{condition="true"} == 1 or kube_job_complete{condition="true"} == 1 or kube_job_status_suspended == 1
+              )
+            ) * on (cluster, namespace, job_name) group_left (workload) topk by (cluster, namespace, job_name) (1, sextant:controller_workload:info{job_name!=""})
+          )
+          unless on (cluster, namespace, workload) ALERTS{alertname=~"CronJobOverdue|WorkloadPodsPending|WorkloadCrashLooping", alertstate="firing"}
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The job {{ $labels.namespace }}/{{ $labels.workload }} does not finish'
+          description: 'A run of {{ $labels.namespace }}/{{ $labels.workload }} began {{ $value | humanizeDuration }} ago, and has not ended.'
+          runbook_url: '{{ $externalURL }}/runbooks/JobNotCompleted'

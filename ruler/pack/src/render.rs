@@ -7,8 +7,6 @@
 //! | `# insert NAME` | becomes generated lines with its indentation |
 //! | `$count`, `$info`, `$memory` | become those of the [`Period`] |
 
-use sextant_sources::{COLLECTOR, Source};
-
 use crate::{period::Period, rows::Rows};
 
 const COUNTS: &str = include_str!("../templates/counts.yaml");
@@ -44,11 +42,10 @@ pub(crate) fn render(template: &str, rows: &Rows<'_>, period: Period) -> String 
 }
 
 fn holds(condition: &str, rows: &Rows<'_>) -> bool {
-    let any = |test: fn(&Source) -> bool| rows.rows.iter().any(test);
     match condition {
         "scraped" => rows.has_scraped(),
-        "collector" => any(|row| row.name == COLLECTOR),
-        "hosts" => any(|row| !row.server().host.is_empty()),
+        "collector" => rows.has_collector(),
+        "hosts" => rows.rows.iter().any(|row| !row.server().host.is_empty()),
         _ => unreachable!("the templates have no condition {condition:?}"),
     }
 }
@@ -59,6 +56,7 @@ fn generated(name: &str, rows: &Rows<'_>, period: Period) -> String {
         "events" => render(EVENTS, rows, Period::Minute),
         "hourly counts" => render(COUNTS, rows, Period::Hour),
         "hourly events" => render(EVENTS, rows, Period::Hour),
+        "lookups" => rows.lookups(),
         "rows" => rows.counts(period),
         "recent rows" => rows.recent_counts(),
         "choice" => rows.choice(period),

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use sextant_model::quote::quote;
-use sextant_sources::{COLLECTOR, Kind, Source, Standing, Table, View, Window};
+use sextant_sources::{
+    COLLECTOR, JOINED_NAMES, Kind, PROBE_ROUTES, Source, Standing, Table, View, Window, joined_names,
+    probe_routes, selected,
+};
 
 use crate::{METRIC_LABEL, period::Period};
 
@@ -58,12 +61,17 @@ impl Rows<'_> {
             rules += &rule(RECENT_COUNTS, &labels, &expr);
         }
         // The Collector sends once a minute by default.
-        if let Some(row) = self.collector() {
+        let calls = self.of_collector(|row| {
             let mut view = plain("irate", "150s");
             view.has_status_codes = true;
-            let expr = format!("sum by ({SERVICE}, status_code) ({})", row.counts(&view));
-            rules += &rule("sextant:collector_calls:irate", &[], &expr);
-        }
+            let all = row.counts(&view);
+            view.quantities = Some(&["unknown"]);
+            Some(format!(
+                "sum by ({SERVICE}, status_code) ({all}) unless on ({SERVICE}) {} > 0",
+                row.counts(&view)
+            ))
+        });
+        rules.extend(calls.map(|expr| rule("sextant:collector_calls:irate", &[], &expr)));
         rules
     }
 
@@ -82,8 +90,17 @@ impl Rows<'_> {
             of("requests", r#", side="client""#),
             of("failures", r#", side="client""#)
         );
+        // Or whose own metrics do not know the outcome of most requests.
+        let (mut called, mut known) = (answered, format!("{own} > 0"));
+        if self.has_scraped() {
+            let unknown = of("unknown", r#", side="service", source!="spans""#);
+            let calls = of("requests", r#", side="client""#);
+            called = format!("({called} or {calls} > 0 and on ({WORKLOAD}) {unknown} > 0)");
+            let share = Standing::UNKNOWN_SHARE_MAX;
+            known = format!("sum by ({WORKLOAD}, service, source) ({own} or -{unknown} / {share}) > 1e-9");
+        }
         let unreported = format!(
-            "{answered} unless on (cluster, namespace, service) {own} > 0 unless on (cluster, namespace, workload) {own} > 0"
+            "{called} unless on (cluster, namespace, service) {known} unless on (cluster, namespace, workload) {known}"
         );
         let unreported = each("group", &unreported);
 
@@ -93,8 +110,8 @@ impl Rows<'_> {
             of("requests", r#", guessed="", workload!="""#),
             of("requests", r#", guessed!="""#),
         );
-        let of_collector = of("requests", &format!(r#", source=~"{COLLECTOR}(-native)?""#));
-        if self.collector().is_some() {
+        let of_collector = of("requests", &format!(r#", source=~"{COLLECTOR}(-.+)?""#));
+        if self.has_collector() {
             valid = format!("({valid}) unless ({of_collector} unless on ({SERVICE}) {collector})");
         }
         let (requests, callers) = (each("sum", &valid), each("group", &of("requests", r#", side="client""#)));
@@ -110,7 +127,7 @@ impl Rows<'_> {
             // The others get a bonus instead, which spares a join.
             format!("-{} * {}", Standing::UNTIMED, each("group", &of("seconds", ""))),
         ];
-        if self.collector().is_some() {
+        if self.has_collector() {
             penalties.push(format!(
                 "{} * ({} * {} < bool on ({WORKLOAD}) group_left () max by ({WORKLOAD}) ({}))",
                 Standing::SAMPLED,
@@ -141,7 +158,7 @@ impl Rows<'_> {
             let expr = format!("sum by ({SERVICE}) ({})", row.counts(&plain("rate", "45s")));
             rules += &rule("sextant:service_requests:rate45s", &[], &expr);
         }
-        if let Some(buckets) = self.collector().and_then(|row| row.buckets(&plain("rate", "5m"))) {
+        if let Some(buckets) = self.of_collector(|row| row.buckets(&plain("rate", "5m"))) {
             let expr = format!(
                 "histogram_quantile(0.95, sum by ({SERVICE}, le) ({buckets})) > 0 and sextant:collector_requests:rate5m"
             );
@@ -158,8 +175,25 @@ impl Rows<'_> {
         self.rows.iter().find(|row| is_own_spans(row))
     }
 
-    fn collector(&self) -> Option<&Source> {
-        self.rows.iter().find(|row| row.name == COLLECTOR && row.side == Kind::Service && !row.is_native)
+    pub fn has_collector(&self) -> bool {
+        self.rows.iter().any(|row| row.name == COLLECTOR && row.side == Kind::Service)
+    }
+
+    /// The union of an expression for each name of the Collector's counter.
+    fn of_collector(&self, expr: impl Fn(&Source) -> Option<String>) -> Option<String> {
+        let rows = self.rows.iter().filter(|row| row.source() == COLLECTOR && row.side == Kind::Service);
+        let exprs = Vec::from_iter(rows.filter_map(expr).map(|expr| format!("({expr})")));
+        (!exprs.is_empty()).then(|| exprs.join(" or "))
+    }
+
+    /// What the rows read about probes and Services.
+    pub fn lookups(&self) -> String {
+        let mut rules =
+            if self.has_scraped() { rule(PROBE_ROUTES, &[], &probe_routes()) } else { String::new() };
+        if self.rows.iter().any(|row| row.server().has_joined_hosts()) {
+            rules += &rule(JOINED_NAMES, &[], &joined_names());
+        }
+        rules
     }
 
     /// Each row with the labels that keep its series apart from all others.
@@ -207,7 +241,10 @@ impl Rows<'_> {
     }
 
     fn outline(&self, row: &Source, seconds: i64) -> Option<String> {
-        let ranges = row.metrics().into_iter().map(|metric| format!("last_over_time({metric}[{seconds}s])"));
+        let ranges = row
+            .metrics()
+            .into_iter()
+            .map(|metric| format!("last_over_time({}[{seconds}s])", selected(&metric, "")));
         (self.is_outline && row.is_scraped()).then(|| Vec::from_iter(ranges).join(" or "))
     }
 }

@@ -99,13 +99,13 @@ groups:
               and on (cluster, namespace, service, slo) 60 * sum_over_time(sextant:slo_bad:rate5m[1h]) > 4.25
             or sextant:slo_burn:rate6h > 6 and sextant:slo_burn:rate30m > 6
               and on (cluster, namespace, service, slo) 60 * sum_over_time(sextant:slo_bad:rate5m[6h]) > 4.25
-              unless on (cluster, namespace, service) max_over_time(ALERTS{alertname=~"ServiceOutage|ServiceFailing"}[40m])
+              unless on (cluster, namespace, service) max_over_time(ALERTS{alertname=~"ServiceOutage|ServiceFailing", alertstate="firing"}[40m])
               unless on (cluster, namespace, service, slo)
-                label_replace(max_over_time(ALERTS{alertname="ServiceVerySlow"}[40m]), "slo", "latency", "", "")
+                label_replace(max_over_time(ALERTS{alertname="ServiceVerySlow", alertstate="firing"}[40m]), "slo", "latency", "", "")
           )
-          unless on (cluster, namespace, service) max_over_time(ALERTS{alertname=~"ServiceOutage|ServiceFailing"}[5m])
+          unless on (cluster, namespace, service) max_over_time(ALERTS{alertname=~"ServiceOutage|ServiceFailing", alertstate="firing"}[5m])
           unless on (cluster, namespace, service, slo)
-            label_replace(max_over_time(ALERTS{alertname="ServiceVerySlow"}[5m]), "slo", "latency", "", "")
+            label_replace(max_over_time(ALERTS{alertname="ServiceVerySlow", alertstate="firing"}[5m]), "slo", "latency", "", "")
         # The alerts about services are faster if the harm is great.
         for: 2m
         labels: {severity: critical}
@@ -117,9 +117,9 @@ groups:
       - alert: ErrorBudgetBurning
         expr: |
           (sextant:slo_burn:rate1d > 3 and sextant:slo_burn:rate2h > 3 or sextant:slo_burn:rate3d > 1 and sextant:slo_burn:rate6h > 1)
-          unless on (cluster, namespace, service) max_over_time(ALERTS{alertname=~"ServiceOutage|ServiceFailing"}[40m])
+          unless on (cluster, namespace, service) max_over_time(ALERTS{alertname=~"ServiceOutage|ServiceFailing", alertstate="firing"}[40m])
           unless on (cluster, namespace, service, slo)
-            label_replace(max_over_time(ALERTS{alertname="ServiceVerySlow"}[40m]), "slo", "latency", "", "")
+            label_replace(max_over_time(ALERTS{alertname="ServiceVerySlow", alertstate="firing"}[40m]), "slo", "latency", "", "")
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.service }} is set to miss its {{ $labels.slo }} objective'

@@ -4,6 +4,7 @@ groups:
   - name: requests
     interval: 1m
     rules:
+      # insert lookups
       # insert counts
       - record: sextant:request_latency_seconds:mean5m
         expr: |
@@ -23,12 +24,12 @@ groups:
         expr: |
           (sextant:request_failures:rate5m or 0 * sextant:requests:rate5m)
           / (sextant:requests:rate5m - fill_right (0) sextant:request_unknown:rate5m > 1e-9)
-      # The same, if it is worth an alert. A window may happen to have all failures and no sampled success.
+      # The same, if enough requests fail for an alert. A window may happen to have all failures and no sampled success.
       # The Collector's metrics that are no candidate can still show that spans were sampled, and that few requests fail.
       # They lack the right namespace or environment, so they apply to all of the service's places that have no such candidate.
-      - record: sextant:request_failures_high:ratio5m
+      - record: sextant:request_failures_notable:ratio5m
         expr: |
-          sextant:request_failures:ratio5m > 0.05 and sextant:request_failures:rate5m * 300 > 4.99
+          sextant:request_failures:ratio5m and sextant:request_failures:rate5m * 300 > 4.99
           unless sextant:request_failures:rate5m < on (cluster, namespace, environment, service) group_left () 0.025 * sextant:service_unsampled:rate30m
           # if collector
           unless (
@@ -45,8 +46,8 @@ groups:
       # and exceed 15% by two standard deviations. It then lasts for as long as ServiceErrors would.
       - record: sextant:request_failures_lasting:ratio5m
         expr: |
-          sextant:request_failures_high:ratio5m and on (cluster, namespace, environment, workload, service) (
-            sextant:request_failures_high:ratio5m * (1 - 2 / sqrt(300 * sextant:request_failures:rate5m)) > 0.15
+          sextant:request_failures_notable:ratio5m > 0.05 and on (cluster, namespace, environment, workload, service) (
+            sextant:request_failures_notable:ratio5m * (1 - 2 / sqrt(300 * sextant:request_failures:rate5m)) > 0.15
               and sextant:request_failures:rate5m > 1.1 * sextant:request_failures:rate5m offset 1m
               and sextant:request_failures:ratio5m offset 2m > 0.02
               unless on (cluster, namespace, service) ALERTS{alertname="ErrorBudgetBurningFast", alertstate="firing", slo="availability"}
@@ -101,8 +102,8 @@ groups:
             )
             or sextant:request_latency_seconds:mean5m > 0.5 * max_over_time(sextant:request_latency_seconds:mean5m[1h])
               and on (cluster, namespace, environment, workload, service) ALERTS_FOR_STATE{alertname="ServiceVerySlow"} > time() - 6 * 3600
-          )
-          unless on (cluster, namespace, workload) max_over_time(sextant:workload_crash_loop:cause[5m])
+          ) > 0 # threshold
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing", severity="critical"}[3m])
           unless on (cluster, namespace, environment, service)
             ALERTS{alertname=~"ServiceOutage|ServiceFailing|ErrorBudgetBurningFast", alertstate="firing", slo!="availability"}
         keep_firing_for: 3m

@@ -33,8 +33,8 @@ groups:
 
       - alert: ServiceErrors
         expr: |
-          sextant:request_failures_high:ratio5m
-          unless on (cluster, namespace, workload) max_over_time(sextant:workload_crash_loop:cause[5m])
+          sextant:request_failures_notable:ratio5m > 0.05 # threshold
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing", severity="critical"}[3m])
           unless on (cluster, namespace, service) sextant:slo_target:ratio{slo="availability"}
           unless on (cluster, namespace, environment, service) ALERTS{alertname=~"ServiceOutage|ServiceFailing", alertstate="firing"}
         # Longer than the window, so that one burst does not fire.
@@ -57,8 +57,8 @@ groups:
             sum by (cluster, namespace, environment, workload, service) (sextant:source_requests:rate5m{metric="traces_service_graph_request_total", quantity="requests"})
             < on (cluster, namespace, environment, service) group_left ()
               20 * sum by (cluster, namespace, environment, service) (sextant:request_unknown:rate5m)
-          ) > 0.05
-          unless on (cluster, namespace, workload) max_over_time(sextant:workload_crash_loop:cause[5m])
+          ) > 0.05 # threshold
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
           unless on (cluster, namespace, environment, service) ALERTS{alertname=~"ServiceOutage|ServiceFailing", alertstate="firing"}
         for: 6m
         keep_firing_for: 5m
@@ -70,9 +70,10 @@ groups:
 
       - alert: ServiceSlow
         expr: |
-          (sextant:service_latency_seconds:p95_5m > 0.25) > 3 * quantile_over_time(0.5, sextant:service_latency_seconds:p95_5m[6h] offset 15m)
+          sextant:service_latency_seconds:p95_5m > 0.25 # threshold
+          > 3 * quantile_over_time(0.5, sextant:service_latency_seconds:p95_5m[6h] offset 15m)
           and sextant:service_requests:rate5m * 300 >= 30
-          unless on (cluster, namespace, workload) max_over_time(sextant:workload_crash_loop:cause[5m])
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
           unless on (cluster, namespace, environment, service) ALERTS{alertname=~"ServiceOutage|ServiceFailing|ServiceVerySlow", alertstate="firing"}
         for: 10m
         keep_firing_for: 5m
@@ -90,7 +91,7 @@ groups:
           quantile_over_time(0.5, sextant:service_requests:rate5m[2h]) > 1
           and max_over_time(sextant:service_requests:rate5m[1h] offset 1h) > 1
           unless sextant:service_requests:rate5m > 0.1 * quantile_over_time(0.5, sextant:service_requests:rate5m[2h])
-          unless on (cluster, namespace, workload) max_over_time(sextant:workload_crash_loop:cause[5m])
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
           unless on (cluster) sextant:cluster_silent:info
         for: 10m
         labels: {severity: info}
@@ -149,7 +150,10 @@ groups:
                       sextant:request_source:info == 1 or sextant:request_source:info{source="spans", side="service"}
                     )
                   # if scraped
-                  or max_over_time(sextant:source_requests:increase30s{source!="spans", side="service", quantity="requests"}[40s])
+                  or (
+                    max_over_time(sextant:source_requests:increase30s{source!="spans", side="service", quantity="requests"}[40s])
+                    - ignoring (quantity) fill_right (0) max_over_time(sextant:source_requests:increase30s{source!="spans", side="service", quantity="unknown"}[40s])
+                  )
                     and on (cluster, namespace, environment, workload, source, side) sextant:request_source:info == 1
                   # end
                 )
@@ -186,16 +190,23 @@ groups:
           1))
 
       - alert: ServiceOutage
-        # With a scrape each minute, every other half minute is empty.
+        # With a scrape each minute, every other half minute is empty. Thin traffic may then have few failures in the first sample, so
+        # a later one without any success is enough. A wait that a user has added lasts through the empty halves.
         expr: |
-          sextant:request_failures:ratio30s > 0.5
-          and sextant:request_failures:ratio30s * (1 - max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s) ^ -0.5) > 0.42
-          and (
-               sextant:request_failures:ratio30s offset 30s * (1 - max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s offset 30s) ^ -0.5) > 0.42
-            or sextant:request_failures:ratio30s offset 1m * (1 - max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s offset 1m) ^ -0.5) > 0.42
+          (
+            sextant:request_failures:ratio30s > 0.5 # threshold
+            and sextant:request_failures:ratio30s * (1 - max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s) ^ -0.5) > 0.42
+            and (
+                 sextant:request_failures:ratio30s offset 30s * (1 - max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s offset 30s) ^ -0.5) > 0.42
+              or sextant:request_failures:ratio30s offset 1m * (1 - max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s offset 1m) ^ -0.5) > 0.42
+              or sextant:request_failures:ratio30s > 0.99 and max by (cluster, namespace, environment, workload, service) (sextant:request_failures:increase30s) >= 5
+                 and max_over_time(sextant:request_failures:ratio30s[2m] offset 30s) > 0.1
+            )
+            or last_over_time(sextant:request_failures:ratio30s[50s]) > 0.5 # threshold
+            and on (cluster, namespace, environment, workload, service) ALERTS{alertname="ServiceOutage", alertstate="pending"}
           )
-          unless on (cluster, namespace, workload) sextant:workload_crash_loop:cause
-          unless on (cluster, namespace, environment, service) ALERTS{alertname="ServiceFailing"}
+          unless on (cluster, namespace, workload) ALERTS{alertname="WorkloadCrashLooping", alertstate="firing", severity="critical"}
+          unless on (cluster, namespace, environment, service) ALERTS{alertname="ServiceFailing", alertstate="firing"}
         # It outlasts ServiceErrors, which would otherwise page after the recovery if this alert inhibits it.
         keep_firing_for: 12m
         labels: {severity: critical}
@@ -216,9 +227,9 @@ groups:
             or last_over_time(sextant:request_failures:ratio30s[90s]) and sextant:request_failures_lasting:ratio5m
               and max by (cluster, namespace, environment, workload, service) (last_over_time(sextant:request_failures:increase30s[90s])) >= 20
             or sextant:request_failures_lasting:ratio5m
-          )
-          unless on (cluster, namespace, workload) sextant:workload_crash_loop:cause
-          unless on (cluster, namespace, environment, service) ALERTS{alertname="ServiceOutage"}
+          ) > 0 # threshold
+          unless on (cluster, namespace, workload) ALERTS{alertname="WorkloadCrashLooping", alertstate="firing", severity="critical"}
+          unless on (cluster, namespace, environment, service) ALERTS{alertname="ServiceOutage", alertstate="firing"}
         keep_firing_for: 3m
         labels: {severity: critical}
         annotations:
@@ -240,10 +251,10 @@ groups:
           group by (cluster, namespace, workload) (
             sextant:pod_workload:info{workload_type!="job"} and on (cluster, namespace, pod) (
                 rate(container_cpu_cfs_throttled_periods_total{container!=""}[5m])
-              / (rate(container_cpu_cfs_periods_total{container!=""}[5m]) > 5) > 0.5
+              / (rate(container_cpu_cfs_periods_total{container!=""}[5m]) > 5) > 0.5 # threshold
             )
           )
-          unless max_over_time(sextant:workload_crash_loop:cause[5m])
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -257,10 +268,10 @@ groups:
           group by (cluster, namespace, workload) (
             sextant:pod_workload:info and on (cluster, namespace, pod) (
                 max by (cluster, namespace, pod, container) (container_memory_rss{container!=""})
-              / max by (cluster, namespace, pod, container) (kube_pod_container_resource_limits{resource="memory"} > 0) > 0.9
+              / max by (cluster, namespace, pod, container) (kube_pod_container_resource_limits{resource="memory"} > 0) > 0.9 # threshold
             )
           )
-          unless max_over_time(sextant:workload_crash_loop:cause[5m])
+          unless on (cluster, namespace, workload) max_over_time(ALERTS{alertname="WorkloadCrashLooping", alertstate="firing"}[3m])
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -11,4 +11,7 @@ mod visibility;
 #[cfg(test)]
 pub(crate) use self::config::ruler_api;
 pub use self::objects::load_object;
-pub(crate) use self::{config::mount_ruler_apis, read::read_routes};
+pub(crate) use self::{
+    config::mount_ruler_apis,
+    read::{ReplacementWarning, read_routes},
+};

@@ -269,8 +269,8 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> Result<Arc<Sc
 }
 
 /// `/rules`, `/alerts` and `/alertmanagers`, for [`sextant_process::Routes::prometheus`]. Each request syncs the store.
-pub fn read_routes(store: Store, process: &Process) -> Router {
-    api::read_routes(api_catalog(store, process), default_interval(&process.config))
+pub fn read_routes(store: Store, process: &Process, warning: api::ReplacementWarning) -> Router {
+    api::read_routes(api_catalog(store, process), default_interval(&process.config), warning)
 }
 
 /// Adds the ruler APIs to a process that runs no rules.

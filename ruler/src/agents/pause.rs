@@ -49,7 +49,11 @@ mod tests {
                 cluster: Some(name.to_owned()),
                 groups: Ok(parse_file(name, text, QueryLanguage::PromQl).unwrap()),
             }));
-            let pack = Pack::load(Default::default(), &[disabled.to_owned()]).unwrap();
+            let pack = Pack::load(
+                Default::default(),
+                sextant_rule_pack::Tuning::default().without(disabled).unwrap(),
+            )
+            .unwrap();
             pause(&mut namespaces, &["silent".to_owned()].into(), &builtin, &pack);
             let rules =
                 namespaces.into_iter().flat_map(|one| one.groups.unwrap()).flat_map(|group| group.rules);

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, io::IsTerminal, process::ExitCode};
 
 use anyhow::{Result, ensure};
 use clap::{ArgMatches, Command};
+use sextant_rule_pack::replacement_warning;
 use sextant_rules::{RuleGroup, RuleKind, has_manifest};
 
 use crate::{files, flag, manifests, print};
@@ -50,7 +51,8 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode> {
                     groups.iter().flat_map(|group| std::iter::repeat(group).zip(&group.rules))
                 {
                     let of_object = if is_object { rule.object_warnings() } else { Default::default() };
-                    for warning in of_object.iter().map(String::as_str).chain(group.warning(rule)) {
+                    let others = group.warning(rule).into_iter().chain(replacement_warning(rule));
+                    for warning in of_object.iter().map(String::as_str).chain(others) {
                         eprintln!("warning: {name}: {:?} {warning}", rule.name);
                     }
                 }

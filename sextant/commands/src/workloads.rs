@@ -65,6 +65,9 @@ fn lines(data: &Value, flags: &ArgMatches) -> Result<Vec<String>> {
             ("Sum of", if matches.len() > 1 { matches.join(", ") } else { String::new() }),
             ("Services", names("services")),
             ("Pods", names("pods")),
+            ("Schedule", text(&data["schedule"]["cron"]).to_owned()),
+            ("Last success", text(&data["schedule"]["last_success"]).to_owned()),
+            ("Metrics of no source", names("unmatched_metrics")),
             ("Logs", text(&data["selectors"]["logs"]).to_owned()),
             ("Traces", format!("{{ {} }}", text(&data["selectors"]["traces"]))),
         ];
@@ -97,8 +100,10 @@ fn cells(row: &Value) -> [String; HEADINGS.len()] {
     let rate = figure("rate").map(|rate| format!("{}/s", two_digits(rate)));
     let [ready, rate, errors, p95] =
         [ready, rate, errors, p95].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
-    let problems =
-        list(&row["problems"]).iter().map(|problem| text(&problem["text"])).chain(row["unknown"].as_str());
+    let problems = list(&row["problems"])
+        .iter()
+        .map(|problem| text(&problem["text"]))
+        .chain(row["unknown"].as_str().or(row["caveat"].as_str()));
     [
         text(&row["health"]).to_owned(),
         name(row),

@@ -269,3 +269,71 @@ fn environments_are_services_of_their_own_and_percentiles_agree() {
         if found == expected { Ok(()) } else { Err(found.to_string()) }
     });
 }
+
+#[test]
+fn a_workload_has_its_true_owner_and_says_what_is_not_known() {
+    let dir = TempDir::new().unwrap();
+    let sextant = Sextant::start(dir.path(), &QUIET, None);
+    let running = |pod: &str, kind: &str, owner: &str| {
+        format!(
+            "kube_pod_info pod={pod} created_by_kind={kind} created_by_name={owner} 1\nkube_pod_status_phase pod={pod} phase=Running 1\n"
+        )
+    };
+    let series = running("quiet-0", "StatefulSet", "quiet")
+        + &running("custom-0", "StatefulSet", "custom")
+        + &running("retry-x", "Job", "retry")
+        + "http_requests_total pod=custom-0 code=500 7
+           promhttp_metric_handler_requests_total pod=quiet-0 7
+           rest_client_requests_total pod=quiet-0 7
+           grpc_server_handled_total job=outside 7
+           kube_replicaset_owner replicaset=canary-7d9f8c6b5 owner_kind=Rollout owner_name=canary 1
+           kube_replicaset_spec_replicas replicaset=canary-7d9f8c6b5 3
+           kube_replicaset_status_ready_replicas replicaset=canary-7d9f8c6b5 0
+           kube_job_owner job_name=import-20270103 1
+           kube_job_owner job_name=retry owner_kind=CronJob owner_name=backup 1
+           kube_cronjob_info cronjob=backup schedule=@daily 1
+           kube_cronjob_info cronjob=paused schedule=@hourly 1
+           kube_cronjob_spec_suspend cronjob=paused 1
+           kube_cronjob_status_last_successful_time cronjob=paused 1700000000";
+    let metrics = series.lines().map(|line| {
+        let words = Vec::from_iter(line.split_whitespace());
+        let [name, labels @ .., value] = &words[..] else { panic!("{line}") };
+        let pairs = labels.iter().filter_map(|label| label.split_once('='));
+        let labels = resource(&Vec::from_iter(pairs.chain([("cluster", "eu"), ("namespace", "shop")])));
+        let time = format!("{}000000000", now_s() - 5);
+        json!({"name": name, "gauge": {"dataPoints": [{"timeUnixNano": time, "asInt": value, "attributes": labels["attributes"]}]}})
+    });
+    post(
+        &sextant,
+        "/v1/metrics",
+        &json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": Vec::from_iter(metrics)}]}]}),
+    );
+
+    let all = rows(&sextant, "");
+    let summary = |row: &Value| {
+        let parts = [
+            &row["kind"],
+            &row["name"],
+            &row["health"],
+            &row["problems"][0]["text"],
+            &row["unknown"],
+            &row["caveat"],
+        ];
+        Vec::from_iter(parts.into_iter().filter_map(Value::as_str)).join(", ")
+    };
+    let expected = [
+        "Rollout, canary, critical, 0 of 3 ready",
+        "StatefulSet, custom, unknown, no source of requests knows its metric http_requests_total",
+        "Job, import-20270103, unknown, no pods or requests in the last 5m",
+        "outside, unknown, no source of requests knows its metric grpc_server_handled_total",
+        "CronJob, paused, unknown, it is suspended",
+        "CronJob, backup, healthy",
+        "StatefulSet, quiet, healthy, no source counts its requests",
+    ];
+    assert_eq!(Vec::from_iter(all.iter().map(summary)), expected);
+    assert_eq!(
+        all[4]["schedule"],
+        json!({"cron": "@hourly", "suspended": true, "last_success": "2023-11-14T22:13:20Z"})
+    );
+    assert_eq!(data(&sextant, "/api/v1/workload?workload=backup")["pods"], json!(["retry-x"]));
+}

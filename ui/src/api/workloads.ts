@@ -30,6 +30,10 @@ export interface Judged {
   problems: Problem[];
   /** Why the health is unknown. */
   unknown?: string;
+  /** What a healthy workload's verdict leaves open. */
+  caveat?: string;
+  /** Whether its pages are turned off. */
+  muted?: boolean;
 }
 
 /** Rates per second. */
@@ -61,6 +65,10 @@ export interface Workload extends Subject, Judged {
   cpu?: number;
   memory?: number;
   requests?: Requests;
+  /** Those that look like requests, but belong to no source. */
+  unmatched_metrics?: string[];
+  /** Of a CronJob. */
+  schedule?: { cron: string; suspended: boolean; last_success?: string };
 }
 
 /** The time that a response's figures cover, in RFC 3339. */

@@ -55,6 +55,9 @@ alerting:
   ruleConfigMap: more-rules
   builtinRules: true
   disabledRules: [ServiceTrafficDropped, WorkloadCPUThrottled]
+  tuning:
+    - {match: '{namespace="sandbox"}', enabled: false}
+    - {match: 'ServiceErrors{namespace="payments"}', threshold: 0.01, for: 2m, severity: warning}
   externalUrl: https://sextant.example.org
   heartbeatUrl: https://heartbeat.example.org/ping/key
   alertmanager:

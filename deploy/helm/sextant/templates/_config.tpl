@@ -74,7 +74,8 @@
 {{- $keys := dict
   "ruler.external_url" (default (include "sextant.alertingUrl" $root) $alerting.externalUrl)
   "ruler.builtin_rules" (get (dict "true" "on" "on" "on" "false" "off" "off" "off" "agents" "agents") (toString $alerting.builtinRules))
-  "ruler.disabled_rules" (join "," $alerting.disabledRules) -}}
+  "ruler.disabled_rules" (join "," $alerting.disabledRules)
+  "ruler.tuning" (ternary "" (toJson $alerting.tuning) (empty $alerting.tuning)) -}}
 {{- /* The operator's rules and receivers belong where the agents write. */ -}}
 {{- if not (include "sextant.stated" (list $root "multi_tenancy")) -}}
 {{- $_ := set $keys "ruler.tenant" (dig "agent" "tenant" $root.Values.agents.tenant $root.Values.agents.config) -}}

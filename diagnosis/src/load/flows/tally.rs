@@ -12,7 +12,7 @@ use crate::{
         ends::any_of,
         scope::{Scope, queried},
     },
-    sources::{End, Quantity, Selection, Source},
+    sources::{End, Quantity, Selection, Source, label_name, listed},
 };
 
 /// Micrometer has about 70, and neighbours tell much the same.
@@ -276,12 +276,12 @@ impl Tally {
         let compared = whole.and_then(|(whole, dimension)| {
             let pods = |end: &End| {
                 let labels = BTreeSet::from_iter(end.pod.iter().map(String::as_str).chain([POD, "instance"]));
-                Vec::from_iter(labels).join(", ")
+                listed(labels)
             };
             let by = match (dimension, source.client()) {
-                _ if source.dimensions.contains_key(dimension) => source.dimensions[dimension].clone(),
-                (WORKLOAD, _) => source.server().name.join(", "),
-                (CALLER_WORKLOAD, Some(client)) => client.name.join(", "),
+                _ if source.dimensions.contains_key(dimension) => listed([&source.dimensions[dimension]]),
+                (WORKLOAD, _) => listed(&source.server().name),
+                (CALLER_WORKLOAD, Some(client)) => listed(&client.name),
                 (CALLER_POD, Some(client)) => pods(client),
                 _ => pods(source.server()),
             };
@@ -365,6 +365,7 @@ fn intervals(
 pub fn matchers(scope: &Scope<'_>, labels: &BTreeMap<String, BTreeSet<String>>) -> String {
     let mut text = Source::collected_in(&scope.cluster_pattern());
     for (name, values) in labels {
+        let name = label_name(name);
         let (Some(first), Some(last)) = (values.first(), values.last()) else { continue };
         let prefix: String =
             first.chars().zip(last.chars()).take_while(|(a, b)| a == b).map(|(a, _)| a).collect();

@@ -100,7 +100,7 @@ tests:
         expr: count by (environment) (ALERTS{alertname="ServiceOutage", alertstate="firing"})
         exp_samples: [{labels: '{environment="staging"}', value: 1}]
       - eval_time: 5m
-        expr: count by (environment) (sextant:request_failures_high:ratio5m)
+        expr: count by (environment) (sextant:request_failures_notable:ratio5m > 0.05)
         exp_samples: [{labels: '{environment="staging"}', value: 1}]
       # Users' rules may join the series like this.
       - eval_time: 5m
@@ -145,7 +145,7 @@ tests:
           - {labels: '{environment="staging", service="untraced"}', value: 1}
           - {labels: '{environment="staging", service="collected"}', value: 1}
       - eval_time: 5m
-        expr: count by (namespace, environment, service) (sextant:request_failures_high:ratio5m)
+        expr: count by (namespace, environment, service) (sextant:request_failures_notable:ratio5m > 0.05)
         exp_samples:
           - {labels: '{environment="staging", service="both"}', value: 1}
           - {labels: '{namespace="staging", service="placed"}', value: 1}

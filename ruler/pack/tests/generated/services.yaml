@@ -14,7 +14,7 @@ tests:
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="burst", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_UNSET"}', values: 0+100x7}
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="burst", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0 500x6}
       - {series: 'traces_spanmetrics_calls_total{cluster="eu", namespace="shop", service="crashing", span_kind="SPAN_KIND_SERVER", status_code="STATUS_CODE_ERROR"}', values: 0+10x7}
-      - {series: 'sextant:workload_crash_loop:cause{cluster="eu", namespace="shop", workload="crashing"}', values: 1x7}
+      - {series: 'ALERTS{alertname="WorkloadCrashLooping", alertstate="firing", severity="critical", cluster="eu", namespace="shop", workload="crashing"}', values: 1x7}
     alert_rule_test:
       - {eval_time: 6m, alertname: ServiceErrors, exp_alerts: []}
       - eval_time: 7m

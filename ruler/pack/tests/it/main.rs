@@ -5,6 +5,8 @@ mod latency;
 mod paging;
 mod requests;
 mod senders;
+mod spellings;
+mod tuning;
 mod world;
 
 use std::{collections::BTreeSet, fs, path::PathBuf, process::Command};
@@ -146,7 +148,7 @@ fn all_files_are_embedded_and_groups_have_unique_names() {
     );
 }
 
-/// `ruler.disabled_rules` accepts only the names in the outline.
+/// `ruler.tuning` knows only the names in the outline.
 #[test]
 fn the_outline_names_every_group_and_rule() {
     let names = |files: Vec<(&str, String)>| {
@@ -203,4 +205,19 @@ fn every_recorded_series_of_the_dashboards_is_defined() {
     }
     assert!(names.len() > 50, "{names:?}");
     assert_eq!(Vec::from_iter(names.difference(&all("record"))), [""; 0]);
+}
+
+#[needs(suite = "kube-prometheus")]
+#[test]
+fn the_manual_says_what_becomes_of_each_alert_of_kube_prometheus() {
+    let page = fs::read_to_string(repository().join("docs/alert/kube-prometheus.md")).unwrap();
+    let (mut theirs, listed) = (BTreeSet::new(), BTreeSet::from_iter(captures("`([A-Z][A-Za-z]+)`", &page)));
+    for name in ["kubernetesControlPlane", "nodeExporter", "kubePrometheus", "kubeStateMetrics"] {
+        let text =
+            fs::read_to_string(suite(&format!("kube-prometheus/rules/{name}-prometheusRule.yaml"))).unwrap();
+        theirs.extend(captures(r"- alert: (\w+)", &text));
+    }
+    assert!(theirs.len() > 80, "{theirs:?}");
+    assert_eq!(Vec::from_iter(theirs.difference(&listed)), [""; 0]);
+    assert_eq!(Vec::from_iter((&listed - &theirs).difference(&all("alert"))), [""; 0]);
 }

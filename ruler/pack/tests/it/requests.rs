@@ -6,22 +6,22 @@ use sextant_sources::Table;
 
 use crate::{senders::*, world::World};
 
-const ONSET: i64 = 420;
-const END: i64 = 720;
-const FAILING: Second = Second { successes: 6.0, failures: 4.0, ..HEALTHY };
-const DOWN: Second = Second { successes: 0.0, failures: 10.0, ..HEALTHY };
+pub const ONSET: i64 = 420;
+pub const END: i64 = 720;
+pub const FAILING: Second = Second { successes: 6.0, failures: 4.0, ..HEALTHY };
+pub const DOWN: Second = Second { successes: 0.0, failures: 10.0, ..HEALTHY };
 const SLOW: Second = Second { latency: 1.1, ..HEALTHY };
-const NAMES: &[&str] = &["namespace", "workload"];
+pub const NAMES: &[&str] = &["namespace", "workload"];
 
-fn during(seconds: std::ops::Range<i64>, harm: Second) -> impl Fn(i64) -> Second {
+pub fn during(seconds: std::ops::Range<i64>, harm: Second) -> impl Fn(i64) -> Second {
     move |second| if seconds.contains(&second) { harm } else { HEALTHY }
 }
 
-fn pod<'a>(namespace: &'a str, app: &'a str, end: i64, traffic: &'a dyn Fn(i64) -> Second) -> Pod<'a> {
+pub fn pod<'a>(namespace: &'a str, app: &'a str, end: i64, traffic: &'a dyn Fn(i64) -> Second) -> Pod<'a> {
     Pod { namespace, app, suffix: "a", life: 0..end + 60, scrapes: (5, 30), traffic }
 }
 
-fn play(world: &World, pod: &Pod<'_>, conventions: &[Convention]) {
+pub fn play(world: &World, pod: &Pod<'_>, conventions: &[Convention]) {
     pod.describe(world);
     for convention in conventions {
         pod.send(world, convention);
@@ -29,13 +29,13 @@ fn play(world: &World, pod: &Pod<'_>, conventions: &[Convention]) {
 }
 
 #[track_caller]
-fn assert_near(found: &BTreeMap<String, f64>, key: &str, expected: f64) {
+pub fn assert_near(found: &BTreeMap<String, f64>, key: &str, expected: f64) {
     let value = found.get(key).copied().unwrap_or(0.0);
     assert!((value - expected).abs() <= 0.005 * expected, "{key} has {value} instead of {expected}");
 }
 
 #[track_caller]
-fn assert_fired(world: &World, until: i64, expected: &[(&str, i64)]) {
+pub fn assert_fired(world: &World, until: i64, expected: &[(&str, i64)]) {
     let fired = world.fired(until);
     assert_eq!(Vec::from_iter(fired.keys()), Vec::from_iter(expected.iter().map(|(name, _)| name)));
     for (name, seconds) in expected {

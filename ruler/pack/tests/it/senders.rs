@@ -1,9 +1,13 @@
 //! The series that each convention has for a pod's requests.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use crate::world::World;
 
+#[derive(Clone, Copy)]
 pub struct Convention {
     pub name: &'static str,
     /// Empty if the histogram's count is used.
@@ -163,6 +167,7 @@ impl Pod<'_> {
             format!(
                 "kube_endpointslice_endpoints{{cluster='eu', namespace='{namespace}', endpointslice='{app}-x7k2p', targetref_kind='Pod', targetref_name='{pod}'}}"
             ),
+            format!("kube_service_info{{cluster='eu', namespace='{namespace}', service='{app}'}}"),
             format!(
                 "target_info{{cluster='eu', job='{namespace}/{app}', instance='{pod}', k8s_namespace_name='{namespace}', k8s_pod_name='{pod}'}}"
             ),
@@ -212,25 +217,23 @@ impl Pod<'_> {
                     let text = format!(
                         "{{{{schema:3 count:{total} sum:{spent} offset:{offset} buckets:[{buckets}]}}}}"
                     );
-                    world.add_histogram(&format!("{duration}{{{labels}}}"), time, &text);
+                    world.add_histogram(&format!("{{'{duration}', {labels}}}"), time, &text);
                     continue;
                 }
                 let mut add = |name: String, value: f64| {
                     series.entry(name).or_default().push((time, Some(value.abs())))
                 };
-                add(
-                    if count.is_empty() {
-                        format!("{duration}_count{{{labels}}}")
-                    } else {
-                        format!("{count}{{{labels}}}")
-                    },
-                    total,
-                );
-                add(format!("{duration}_sum{{{labels}}}"), spent);
+                for name in BTreeSet::from([count, &format!("{duration}_count")])
+                    .into_iter()
+                    .filter(|name| !name.is_empty())
+                {
+                    add(format!("{{'{name}', {labels}}}"), total);
+                }
+                add(format!("{{'{duration}_sum', {labels}}}"), spent);
                 for bound in bounds.split_whitespace().chain(["+Inf"]).filter(|_| !bounds.is_empty()) {
                     let limit: f64 = bound.parse().unwrap();
                     add(
-                        format!("{duration}_bucket{{{labels}, le='{bound}'}}"),
+                        format!("{{'{duration}_bucket', {labels}, le='{bound}'}}"),
                         sum(&|latency| f64::from(latency <= limit)),
                     );
                 }

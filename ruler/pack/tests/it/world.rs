@@ -13,11 +13,10 @@ use sextant_model::{
 use sextant_promql::{Expr, SequenceValue, parse_expr, parse_metric, parse_series_prefix};
 use sextant_promql_eval::{Cell, EvalContext, EvalError, EvalParams, Select, SeriesProvider, evaluate, plan};
 use sextant_proto::{
-    InstantQuery, InstantSample, QueryClient, QueryFailure, QueryLanguage, WriteError, WriteRequest,
-    WriteSink, WriteSummary,
+    InstantQuery, InstantSample, QueryClient, QueryFailure, WriteError, WriteRequest, WriteSink, WriteSummary,
 };
-use sextant_rule_pack::{ALIGNED_GROUPS, MARKERS, REQUEST_GROUPS};
-use sextant_rules::{Environment, GroupEvaluator, parse_file};
+use sextant_rule_pack::{MARKERS, REQUEST_GROUPS};
+use sextant_rules::{Environment, GroupEvaluator, RuleGroup};
 use sextant_sources::Table;
 
 /// A sample of a scrape is stored this many milliseconds after its time.
@@ -65,22 +64,26 @@ impl World {
         let is_annotated = names.contains("kube_deployment_objective");
         let mut groups = Vec::new();
         for (name, text) in sextant_rule_pack::files(table, &(&table.markers() & &names)) {
-            for mut group in parse_file(name, &text, QueryLanguage::PromQl).unwrap_or_else(|e| panic!("{e}"))
-            {
-                group.aligned = ALIGNED_GROUPS.contains(&&*group.name);
-                group.rules.retain(|rule| is_annotated || MARKERS.iter().all(|(name, _)| *name != rule.name));
+            for mut group in sextant_rule_pack::parse(name, &text).unwrap_or_else(|e| panic!("{e}")) {
+                let is_marked = |rule: &str| {
+                    MARKERS.iter().all(|(name, metric)| *name != rule || names.contains(*metric))
+                };
+                group.rules.retain(|rule| is_annotated || is_marked(&rule.name));
                 if REQUEST_GROUPS.contains(&&*group.name)
                     || (is_annotated && group.name.starts_with("objective"))
                 {
-                    let interval = group.interval.unwrap_or(60_000);
-                    groups.push((
-                        group.next_evaluation(interval, seconds.start * 1000),
-                        interval,
-                        GroupEvaluator::new(group),
-                    ));
+                    groups.push(group);
                 }
             }
         }
+        self.run_groups(groups, seconds).await;
+    }
+
+    pub async fn run_groups(self: &Arc<Self>, groups: Vec<RuleGroup>, seconds: std::ops::Range<i64>) {
+        let mut groups = Vec::from_iter(groups.into_iter().map(|group| {
+            let interval = group.interval.unwrap_or(60_000);
+            (group.next_evaluation(interval, seconds.start * 1000), interval, GroupEvaluator::new(group))
+        }));
         while let Some((time, interval, group)) =
             groups.iter_mut().filter(|(time, ..)| *time < seconds.end * 1000).min_by_key(|(time, ..)| *time)
         {

@@ -10,7 +10,7 @@ tests:
       - {series: 'up{cluster="eu", job="kube-scheduler", instance="b"}', values: 1x7}
       - {series: 'up{cluster="eu", job="apiserver", instance="a"}', values: 0x7}
       - {series: 'up{cluster="eu", job="etcd", instance="a"}', values: 1 0x6}
-      - {series: 'sextant:workload_crash_loop:cause{cluster="eu", namespace="kube-system", workload="etcd"}', values: 1x7}
+      - {series: 'ALERTS{alertname="WorkloadCrashLooping", alertstate="firing", severity="critical", cluster="eu", namespace="kube-system", workload="etcd"}', values: 1x7}
     alert_rule_test:
       - {eval_time: 5m, alertname: ControlPlaneComponentDown, exp_alerts: []}
       - eval_time: 6m

@@ -60,7 +60,7 @@ tests:
       - {series: 'kube_pod_info{cluster="us", namespace="shop", pod="bare"}', values: 1x40}
       - {series: 'kube_pod_status_phase{cluster="us", namespace="shop", pod="bare", phase="Running"}', values: 1x40}
       - {series: 'kube_pod_info{cluster="eu", namespace="shop", pod="init"}', values: 1x40}
-      - {series: 'kube_pod_status_phase{cluster="eu", namespace="shop", pod="init", phase="Pending"}', values: 1x40}
+      - {series: 'kube_pod_status_phase{cluster="eu", namespace="shop", pod="init", phase="Pending"}', values: 1x12 0x27}
       - {series: 'kube_pod_init_container_status_restarts_total{cluster="eu", namespace="shop", pod="init", container="app"}', values: 3 4x20}
       - {series: 'kube_pod_init_container_status_waiting_reason{cluster="eu", namespace="shop", pod="init", container="app", reason="CrashLoopBackOff"}', values: 1 stale}
       - {series: 'kube_pod_info{cluster="eu", namespace="shop", pod="exits"}', values: 1x40}

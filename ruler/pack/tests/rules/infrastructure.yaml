@@ -67,7 +67,7 @@ tests:
       - {series: 'kubelet_volume_stats_capacity_bytes{cluster="eu", namespace="shop", persistentvolumeclaim="full"}', values: 1000x11}
       - {series: 'kubelet_volume_stats_available_bytes{cluster="eu", namespace="shop", persistentvolumeclaim="growing"}', values: 211-1x11}
       - {series: 'kubelet_volume_stats_capacity_bytes{cluster="eu", namespace="shop", persistentvolumeclaim="growing"}', values: 1000x11}
-      - {series: 'kubelet_volume_stats_inodes_free{cluster="eu", namespace="shop", persistentvolumeclaim="files"}', values: 1x11}
+      - {series: 'kubelet_volume_stats_inodes_free{cluster="eu", namespace="shop", persistentvolumeclaim="files"}', values: 4x11}
       - {series: 'kubelet_volume_stats_inodes{cluster="eu", namespace="shop", persistentvolumeclaim="files"}', values: 100x11}
       - {series: 'kubelet_volume_stats_available_bytes{cluster="eu", namespace="shop", persistentvolumeclaim="steady"}', values: 60x11}
       - {series: 'kubelet_volume_stats_capacity_bytes{cluster="eu", namespace="shop", persistentvolumeclaim="steady"}', values: 1000x11}
@@ -94,7 +94,7 @@ tests:
           - exp_labels: {cluster: eu, namespace: shop, persistentvolumeclaim: files, severity: warning}
             exp_annotations:
               summary: Volume shop/files is filling up
-              description: The volume of shop/files has 1% of its space or inodes left, and is nearly full or will be within a day.
+              description: The volume of shop/files has 4% of its space or inodes left, and is nearly full or will be within a day.
               runbook_url: http://sextant/runbooks/VolumeFillingUp
 
   - name: certificates

@@ -64,7 +64,7 @@ tests:
       - {series: 'kube_daemonset_status_updated_number_scheduled{cluster="eu", namespace="shop", daemonset="progressing"}', values: 1+1x16}
       - {series: 'kube_daemonset_metadata_generation{cluster="eu", namespace="shop", daemonset="progressing"}', values: 2x16}
     alert_rule_test:
-      - {eval_time: 14m, alertname: WorkloadRolloutStuck, exp_alerts: []}
+      - {eval_time: 12m, alertname: WorkloadRolloutStuck, exp_alerts: []}
       - eval_time: 15m
         alertname: WorkloadRolloutStuck
         exp_alerts:
@@ -109,16 +109,16 @@ tests:
       - {series: 'kube_pod_info{cluster="eu", namespace="shop", pod="stranded", node="lost"}', values: 1x40}
       - {series: 'kube_pod_status_phase{cluster="eu", namespace="shop", pod="stranded", phase="Running"}', values: 1x40}
       - {series: 'kube_pod_status_ready{cluster="eu", namespace="shop", pod="stranded", condition="false"}', values: 1x16}
-      - {series: 'kube_node_status_condition{cluster="eu", node="lost", condition="Ready", status="true"}', values: 0x16}
+      - {series: 'ALERTS{alertname="NodeNotReady", alertstate="firing", cluster="eu", node="lost"}', values: 1x16}
       - {series: 'kube_pod_info{cluster="eu", namespace="shop", pod="claiming"}', values: 1x40}
       - {series: 'kube_pod_status_phase{cluster="eu", namespace="shop", pod="claiming", phase="Pending"}', values: 1x40}
       - {series: 'kube_pod_spec_volumes_persistentvolumeclaims_info{cluster="eu", namespace="shop", pod="claiming", persistentvolumeclaim="data"}', values: 1x16}
-      - {series: 'sextant:claim_unbound:info{cluster="eu", namespace="shop", persistentvolumeclaim="data"}', values: 1x16}
+      - {series: 'ALERTS{alertname="VolumeClaimUnbound", alertstate="firing", cluster="eu", namespace="shop", persistentvolumeclaim="data"}', values: 1x16}
       - {series: 'kube_pod_info{cluster="eu", namespace="shop", pod="finished"}', values: 1x40}
       - {series: 'kube_pod_status_phase{cluster="eu", namespace="shop", pod="finished", phase="Succeeded"}', values: 1x40}
       - {series: 'kube_pod_status_ready{cluster="eu", namespace="shop", pod="finished", condition="false"}', values: 1x16}
     alert_rule_test:
-      - {eval_time: 14m, alertname: WorkloadPodsPending, exp_alerts: []}
+      - {eval_time: 13m, alertname: WorkloadPodsPending, exp_alerts: []}
       - {eval_time: 14m, alertname: WorkloadPodsNotReady, exp_alerts: []}
       - eval_time: 15m
         alertname: WorkloadPodsPending
@@ -126,7 +126,7 @@ tests:
           - exp_labels: {cluster: eu, namespace: shop, workload: db, severity: warning}
             exp_annotations:
               summary: Pods of shop/db do not start
-              description: shop/db has had pending pods for 15 minutes (2 now). They lack a node, an image, a volume or configuration.
+              description: shop/db has had pending pods for 14 minutes (2 now). They lack a node, an image, a volume or configuration.
               runbook_url: http://sextant/runbooks/WorkloadPodsPending
       - eval_time: 15m
         alertname: WorkloadPodsNotReady
@@ -161,12 +161,12 @@ tests:
           - exp_labels: {cluster: eu, namespace: shop, workload: migrate, severity: warning}
             exp_annotations:
               summary: The job shop/migrate failed
-              description: The last run of shop/migrate used up its retries or its deadline.
+              description: The last run of shop/migrate ended without success.
               runbook_url: http://sextant/runbooks/JobFailed
           - exp_labels: {cluster: eu, namespace: shop, workload: backup, severity: warning}
             exp_annotations:
               summary: The job shop/backup failed
-              description: The last run of shop/backup used up its retries or its deadline.
+              description: The last run of shop/backup ended without success.
               runbook_url: http://sextant/runbooks/JobFailed
 
   - name: pods that are not created fire, unlike those that exist or wait their turn
@@ -201,18 +201,18 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: eu, namespace: shop, workload: web, severity: warning}
             exp_annotations:
-              summary: Pods of shop/web are not created
-              description: shop/web has had fewer available pods than desired for 10 minutes (1 fewer now). Its FailedCreate event says why, such as Pod Security, a quota or an admission webhook.
+              summary: shop/web lacks pods
+              description: shop/web has fewer available pods than it wants (1 fewer now). They are not created, cannot be deleted, or are on a node that is down.
               runbook_url: http://sextant/runbooks/WorkloadPodsMissing
           - exp_labels: {cluster: eu, namespace: shop, workload: db, severity: warning}
             exp_annotations:
-              summary: Pods of shop/db are not created
-              description: shop/db has had fewer available pods than desired for 10 minutes (1 fewer now). Its FailedCreate event says why, such as Pod Security, a quota or an admission webhook.
+              summary: shop/db lacks pods
+              description: shop/db has fewer available pods than it wants (1 fewer now). They are not created, cannot be deleted, or are on a node that is down.
               runbook_url: http://sextant/runbooks/WorkloadPodsMissing
           - exp_labels: {cluster: eu, namespace: shop, workload: agent, severity: warning}
             exp_annotations:
-              summary: Pods of shop/agent are not created
-              description: shop/agent has had fewer available pods than desired for 10 minutes (1 fewer now). Its FailedCreate event says why, such as Pod Security, a quota or an admission webhook.
+              summary: shop/agent lacks pods
+              description: shop/agent has fewer available pods than it wants (1 fewer now). They are not created, cannot be deleted, or are on a node that is down.
               runbook_url: http://sextant/runbooks/WorkloadPodsMissing
 
   - name: probes

@@ -142,10 +142,14 @@ struct Success<T> {
     warnings: Vec<String>,
 }
 
+/// What a user's rule does to a built-in one. It continues "This rule".
+pub(crate) type ReplacementWarning = fn(&Rule) -> Option<&'static str>;
+
 #[derive(Clone)]
 struct Source {
     catalog: Catalog,
     default_interval: i64,
+    replacement_warning: ReplacementWarning,
 }
 
 /// One request.
@@ -154,7 +158,11 @@ struct Reader {
     tenants: Vec<ScopedTenant>,
 }
 
-pub(crate) fn read_routes(catalog: Catalog, default_interval: i64) -> Router {
+pub(crate) fn read_routes(
+    catalog: Catalog,
+    default_interval: i64,
+    replacement_warning: ReplacementWarning,
+) -> Router {
     let route = |respond: fn(&Reader, Params) -> Result<Response, BadParameter>| {
         get(move |State(source): State<Source>, Extension(Tenants(tenants)), RawQuery(query)| async move {
             if let Err(failure) = source.catalog.store.sync().await {
@@ -177,7 +185,7 @@ pub(crate) fn read_routes(catalog: Catalog, default_interval: i64) -> Router {
         .mount(routes::RULE_OBJECTS, route(|reader, _| Ok(reader.objects())))
         .mount(routes::ALERTS, route(|reader, params| Ok(reader.alerts(&params.all("language[]")))))
         .mount(routes::ALERTMANAGERS, route(|reader, _| Ok(reader.alertmanagers())))
-        .with_state(Source { catalog, default_interval })
+        .with_state(Source { catalog, default_interval, replacement_warning })
 }
 
 fn success(data: impl Serialize, warnings: Vec<String>) -> Response {
@@ -293,11 +301,23 @@ impl Reader {
     fn group(&self, tenant: &ScopedTenant, stored: &StoredGroup, filter: &Filter) -> GroupView {
         let StoredGroup { source, namespace, group } = stored;
         let (id, mut state) = (stored.id(tenant), self.state(tenant, stored));
+        let may_replace = *source != crate::Source::Builtin && {
+            let (table, builtin) = (
+                self.source.catalog.store.view(),
+                keys::source_prefix(tenant, GROUP, crate::Source::Builtin),
+            );
+            table.scan(&builtin).next().is_some()
+                && id.ownership(&table).is_some_and(|of| of.owner.is_empty())
+        };
         let rules = group.rules.iter().zip(group.rule_ids()).filter_map(|(rule, id)| {
             let labels = group.labels_of(rule);
             let is_visible = state.visibility.has_all_rules || state.alerts.contains_key(&id);
-            (is_visible && filter.has_rule(rule, &labels))
-                .then(|| rule_view(group, rule, id, labels, &mut state, filter))
+            (is_visible && filter.has_rule(rule, &labels)).then(|| {
+                let mut view = rule_view(group, rule, id, labels, &mut state, filter);
+                let replaced = may_replace.then(|| (self.source.replacement_warning)(rule)).flatten();
+                view.warning = view.warning.or(replaced.map(|warning| format!("This rule {warning}.")));
+                view
+            })
         });
         let has_outcome =
             |rule: &RuleView| filter.has_outcome(rule.alerting.as_ref().map(|a| a.state), rule.health);

@@ -1,7 +1,7 @@
 //! A set of clusters, and the expression that gives exactly their part of a result.
 
 use sextant_model::{Labels, MatchOp, Matcher};
-use sextant_promql::{Expr, parse_expr};
+use sextant_promql::{BinaryOp, Expr, parse_expr, selectors};
 use sextant_rules::CLUSTER_LABEL;
 
 /// Both lists are sorted. Series without a cluster belong to the open share.
@@ -70,6 +70,12 @@ fn push_down(expr: &mut Expr, matcher: &Matcher) -> bool {
         }
         Expr::Aggregate(aggregate) => {
             aggregate.grouping.contains(label) != aggregate.without && !aggregate.param.iter().any(is_label)
+        }
+        // A constant only filters by the other labels.
+        Expr::Binary(binary)
+            if matches!(binary.op, BinaryOp::And | BinaryOp::Unless) && selectors(&binary.rhs).is_empty() =>
+        {
+            true
         }
         Expr::Binary(binary) => binary.matching.as_ref().is_none_or(|by| by.labels.contains(label) == by.on),
         Expr::Call(call) => match (call.func.name, &mut call.args[..]) {

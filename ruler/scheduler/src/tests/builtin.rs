@@ -16,7 +16,7 @@ const ABOUT_ERRORS: [&str; 12] = [
     "sextant:requests:rate5m",
     "sextant:request_failures:rate5m",
     "sextant:request_failures:ratio5m",
-    "sextant:request_failures_high:ratio5m",
+    "sextant:request_failures_notable:ratio5m",
     "sextant:service_requests:rate5m",
     "ServiceErrors",
     "sextant:source_requests:increase30s",
@@ -301,9 +301,9 @@ async fn own_rules_run_in_silence_and_can_feed_built_in_ones() {
     pass(400).await;
     world.assert_firing("Gone");
     assert_eq!(node.metric("groups"), 1);
-    world
-        .publish("{name: own, rules: [{record: 'sextant:workload_crash_loop:cause', expr: vector(1)}]}")
-        .await;
+    let rules = ["sextant:pod_crashed:info", "sextant:pod_workload:info", "kube_pod_status_phase"]
+        .map(|name| format!("{{record: '{name}', expr: vector(1), labels: {{phase: Running}}}}"));
+    world.publish(&format!("{{name: own, rules: [{}]}}", rules.join(", "))).await;
     pass(90).await;
     world.assert_firing("WorkloadCrashLooping");
 }

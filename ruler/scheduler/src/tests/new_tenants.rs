@@ -2,7 +2,7 @@
 
 use prost::Message;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sextant_rule_pack::ALIGNED_GROUPS;
+use sextant_rule_pack::{HOURLY_OBJECTIVES, REQUESTS_GROUP};
 
 use super::{
     builtin::rules,
@@ -196,7 +196,7 @@ async fn a_tenant_that_sends_a_trickle_reads_about_once_for_each_evaluation() {
     let node = world.start_with_planner(None);
     let groups = PACK.iter().map(|group| RuleGroup {
         interval: group.interval.or(Some(60_000)),
-        aligned: ALIGNED_GROUPS.contains(&&*group.name),
+        aligned: [REQUESTS_GROUP, HOURLY_OBJECTIVES].contains(&&*group.name),
         ..group.clone()
     });
     node.store_builtin(&tenant(), groups.collect()).await;

@@ -20,12 +20,8 @@ impl World {
     pub(super) async fn call_as(&self, caller: ScopedTenant, line: &str, body: &str) -> (u16, String) {
         let ((method, path), catalog) = (line.split_once(' ').unwrap(), self.catalog(self.store().await));
         let request = Request::builder().method(method).uri(path).extension(Tenants(vec![caller]));
-        let routes = api::read_routes(catalog.clone(), 0).merge(api::ruler_api(
-            catalog,
-            Source::Mimir,
-            Arc::default(),
-            false,
-        ));
+        let routes = api::read_routes(catalog.clone(), 0, sextant_rule_pack::replacement_warning)
+            .merge(api::ruler_api(catalog, Source::Mimir, Arc::default(), false));
         let _turn = sextant_alert::testing::listing_turn(method).await;
         let response = routes.oneshot(request.body(Body::from(body.to_owned())).unwrap()).await.unwrap();
         let status = response.status().as_u16();
@@ -90,6 +86,20 @@ async fn a_group_keeps_its_scope_through_edits_and_restarts_until_it_is_handed_o
         pass(15).await;
         assert_eq!(world.firing_namespaces(), [namespace]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_that_replaces_a_built_in_one_is_listed_with_a_warning() {
+    let ((world, node), rule) = (start(), "{alert: ServiceErrors, expr: up}");
+    let warnings =
+        async || world.call(ALL, "GET /rules", "").await.1.matches("replaces the built-in").count();
+    for (scope, group) in [(ALL, "platform"), (SHOP, "shop")] {
+        assert_eq!(world.upload(scope, "", group, rule).await, 202);
+    }
+    assert_eq!(warnings().await, 0);
+    node.store_builtin(&tenant(), vec![super::builtin::rules(60)]).await;
+    // A team's rule replaces nothing.
+    assert_eq!(warnings().await, 1);
 }
 
 #[tokio::test(start_paused = true)]

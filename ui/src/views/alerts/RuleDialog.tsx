@@ -33,7 +33,8 @@ function definition(rule: Rule): object {
 }
 
 function origin({ file }: RuleGroup): string {
-  if (file.startsWith('builtin/')) return 'It is built in. To turn it off, add it to ruler.disabled_rules.';
+  if (file.startsWith('builtin/'))
+    return 'It is built in. To change it or turn it off, add an entry to ruler.tuning.';
   return `To change it, edit its ${file.startsWith('kubernetes/') ? 'PrometheusRule' : 'file'}.`;
 }
 

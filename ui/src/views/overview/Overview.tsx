@@ -21,7 +21,7 @@ import type { Target } from '../../lib/router';
 import { isCritical } from '../../lib/severity';
 import { alertId } from '../alerts/active';
 import { ChangeList } from '../changes/ChangeList';
-import { Findings } from '../incident/IncidentList';
+import { Findings, IncidentList } from '../incident/IncidentList';
 import { INCIDENTS_MAX, loadIncidents, reconcile } from '../incident/kept';
 import { KeptList } from '../incident/KeptList';
 import { CLUSTER, loadNodes, NODE } from '../nodes/list';
@@ -33,6 +33,7 @@ import { AlertList } from './AlertList';
 import { Clusters } from './Clusters';
 import { useFiring } from './firing';
 import { PastNotice } from './PastNotice';
+import { splitQuiet } from './quiet';
 
 const Hosts = lazy(() => import('./Hosts'));
 
@@ -66,7 +67,7 @@ function Unhealthy<Row extends Judged & Scope & { name: string }>({
   );
   const rows =
     of.data?.filter(
-      (row) => isUnhealthy(row) && !explained.has(keyOf(row.cluster, row.namespace, row.name)),
+      (row) => isUnhealthy(row) && !row.muted && !explained.has(keyOf(row.cluster, row.namespace, row.name)),
     ) ?? [];
   if (rows.length === 0 && !of.error) return null;
   const title = `Unhealthy ${noun}s`;
@@ -128,7 +129,7 @@ export default function Overview() {
   const isHere = (labels: Labels): boolean => !cluster || clusterOf(labels) === cluster;
   // A finding must not be listed before the incident to which it gives way.
   const isSettled = kept.data !== undefined || !kept.loading;
-  const listed = reconcile(
+  const reconciled = reconcile(
     kept.data?.filter((one) => one.alerts.some(({ labels }) => isHere(labels))) ?? [],
     isSettled ? (findings ?? []) : [],
     Math.min(to, Date.now()),
@@ -136,6 +137,8 @@ export default function Overview() {
   const nodes = useFetch(seesNodes ? scope : null, (context) => loadNodes(context, cluster));
   const judged = useFetch(scope, (context) => loadWorkloads(context, scope, false));
   const workloads = { ...judged, data: judged.data?.workloads };
+  const { loud: listed, quiet } = splitQuiet(reconciled, firing.data, workloads.data);
+  const quietCount = quiet.incidents.length + quiet.findings.length;
   const history = useFetch(scope, (context) => recentChanges(context, scope));
   const changes = {
     ...history,
@@ -186,9 +189,16 @@ export default function Overview() {
           isSettled && (
             <Findings
               of={{ ...data, findings: listed.findings }}
-              none={listed.incidents.length > 0 ? null : 'No incident was found'}
+              none={listed.incidents.length + quietCount > 0 ? null : 'No incident was found'}
             >
               {minor.length > 0 && <KeptList incidents={minor} />}
+              {quietCount > 0 && (
+                <details className="incident-standing">
+                  <summary className="muted">Silenced or turned off ({formatCount(quietCount)})</summary>
+                  <KeptList incidents={quiet.incidents} />
+                  <IncidentList findings={quiet.findings} />
+                </details>
+              )}
             </Findings>
           )
         }
@@ -205,7 +215,7 @@ export default function Overview() {
     return (
       <Page title="Overview">
         <PastNotice />
-        {(incidentCount > 0 ||
+        {(incidentCount + quietCount > 0 ||
           Boolean(
             kept.error ?? diagnosis.error ?? (diagnosis.data?.known && diagnosis.data.warnings.length),
           )) &&
@@ -242,10 +252,15 @@ export default function Overview() {
           },
         )}
         {count('Firing alerts', alerts?.length, 'danger', { gap: firing.error && 'Not all could be read' })}
-        {count('Unhealthy workloads', workloads.data?.filter(isUnhealthy).length, 'warning', {
-          total: judged.data?.total,
-          gap: Boolean(judged.data?.warnings.length) && 'Not everything was read',
-        })}
+        {count(
+          'Unhealthy workloads',
+          workloads.data?.filter((row) => isUnhealthy(row) && !row.muted).length,
+          'warning',
+          {
+            total: judged.data?.total,
+            gap: Boolean(judged.data?.warnings.length) && 'Not everything was read',
+          },
+        )}
         {seesNodes &&
           count('Unhealthy nodes', nodes.data?.filter(isUnhealthy).length, 'warning', {
             total: nodes.data?.length,

@@ -27,7 +27,7 @@ export function GoldenSignals({ of, ...group }: Props<WorkloadDetails>) {
   if (!requests || !queries) {
     return (
       <Panel>
-        <NoRequests title="No requests, errors or latency" />
+        <NoRequests title="No requests, errors or latency" unmatched={of.unmatched_metrics} />
       </Panel>
     );
   }

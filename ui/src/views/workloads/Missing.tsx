@@ -31,11 +31,21 @@ export function NoSpans({ title }: { title: string }) {
   );
 }
 
-export function NoRequests({ title }: { title: string }) {
+export function NoRequests({ title, unmatched = [] }: { title: string; unmatched?: string[] }) {
+  const [first] = unmatched;
+  if (first) {
+    const row = `- name: own\n      side: service\n      count: ${first}\n      failures: ['{code=~"5.."}']\n      unknown: ['{code=""}']`;
+    return (
+      <NoData title={title} config={`querier:\n  diagnosis_sources:\n    ${row}`}>
+        No source knows {unmatched.join(', ')}, so no alert tells of failed requests. Add a source, with the
+        label that has the outcome:
+      </NoData>
+    );
+  }
   return (
     <NoData title={title} config={upgrade('ebpf.tracing=true')}>
-      This comes from traces, or from the metrics of Istio, Linkerd, ingress-nginx, Micrometer or an
-      OpenTelemetry SDK. Send any of them, or let the agents trace with eBPF:
+      This comes from traces, or from the metrics of a mesh, an ingress, Micrometer or an OpenTelemetry SDK.
+      Send any of them, or let the agents trace with eBPF:
     </NoData>
   );
 }

@@ -5,6 +5,7 @@ import { useChangeMarkers } from '../../api/markers';
 import { useFetch } from '../../api/useFetch';
 import { loadWorkload, type Subject, type WorkloadDetails } from '../../api/workloads';
 import { Async, Notice } from '../../components/Async';
+import { Ago, Stat } from '../../components/Badge';
 import { LinkButton } from '../../components/Button';
 import { Page } from '../../components/Page';
 import { Panel } from '../../components/Panel';
@@ -42,7 +43,9 @@ function Summary({ of }: Props) {
         <HealthBadge of={of} />
         <span className="muted">{[of.kind ?? 'Service', whereOf(of)].filter(Boolean).join(' in ')}</span>
         {others.length > 0 && <span className="muted truncate">serves as {others.join(', ')}</span>}
-        {desired !== undefined && of.problems.length === 0 && <span>{`${ready} of ${desired} ready`}</span>}
+        {desired !== undefined && !of.schedule && of.problems.length === 0 && (
+          <span>{`${ready} of ${desired} ready`}</span>
+        )}
         <span className="truncate" title={problemsText(of)}>
           {problemsText(of)}
         </span>
@@ -93,12 +96,24 @@ function Incidents({ of }: Props) {
   );
 }
 
+function Schedule({ cron, suspended, last_success }: NonNullable<WorkloadDetails['schedule']>) {
+  return (
+    <div className="stats">
+      <Stat label="Schedule" value={<code>{cron}</code>} tone={suspended ? 'warning' : undefined}>
+        {suspended && 'Suspended'}
+      </Stat>
+      <Stat label="Last success" value={last_success ? <Ago time={Date.parse(last_success)} /> : 'None'} />
+    </div>
+  );
+}
+
 function Metrics({ of }: Props) {
   const markers = useChangeMarkers(changeScope(of));
   return (
     <>
       <Incidents of={of} />
-      <GoldenSignals of={of} markers={markers} />
+      {of.schedule && <Schedule {...of.schedule} />}
+      {(!of.schedule || of.requests) && <GoldenSignals of={of} markers={markers} />}
       {of.requests?.by_callers && <Callers of={of} />}
       <Usage of={of} markers={markers} />
     </>

@@ -30,8 +30,8 @@ export function HealthBadge({ of }: { of: Judged }) {
   return <Badge tone={tone}>{title}</Badge>;
 }
 
-export const problemsText = ({ problems, unknown = '' }: Judged): string =>
-  problems.map(({ text }) => text).join(', ') || unknown;
+export const problemsText = ({ problems, unknown, caveat = '' }: Judged): string =>
+  problems.map(({ text }) => text).join(', ') || (unknown ?? caveat);
 
 export const HEALTH: Column<Judged> = {
   title: 'Health',
@@ -40,7 +40,16 @@ export const HEALTH: Column<Judged> = {
   render: (row) => <HealthBadge of={row} />,
 };
 
-export const PROBLEMS: Column<Judged> = { title: 'Problems', minWidth: 140, value: problemsText };
+export const PROBLEMS: Column<Judged> = {
+  title: 'Problems',
+  minWidth: 140,
+  value: problemsText,
+  render: (row) => (
+    <span className={row.caveat && 'muted'} title={problemsText(row)}>
+      {problemsText(row)}
+    </span>
+  ),
+};
 
 /** A column with a share from 0 to 1 as a bar. */
 export function meterColumn<Row>(title: string, share: (row: Row) => number | undefined): Column<Row> {

@@ -1,0 +1,2 @@
+- {match: '{namespace="sandbox"}', enabled: false}
+- {match: 'WorkloadCPUThrottled{team=~"a|b", workload!="x"}', threshold: 0.8, for: 1h, severity: info}
