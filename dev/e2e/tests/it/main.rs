@@ -15,6 +15,7 @@ mod host_logs;
 mod kernels;
 mod mcp;
 mod operator_objects;
+mod outages;
 mod profile_api;
 mod profile_ingest;
 mod profiler;
@@ -31,6 +32,7 @@ mod on_cluster {
     mod alerting;
     mod changes;
     mod chart;
+    mod controllers;
     mod dashboards;
     mod discovery;
     mod ebpf;

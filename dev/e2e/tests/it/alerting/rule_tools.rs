@@ -47,6 +47,15 @@ fn check_reads_standard_input() {
     assert!(error.contains(r#"standard input: line 5: group "g": rule "A": invalid PromQL"#), "{error}");
 }
 
+#[test]
+fn check_warns_of_a_rule_that_replaces_a_built_in_one() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "groups: [{name: g, rules: [{alert: ServiceErrors, expr: up == 0}]}]").unwrap();
+    let output = Command::new(binary("sextant")).args(["rules", "check"]).arg(file.path()).output().unwrap();
+    let warnings = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && warnings.contains("use ruler.tuning"), "{warnings}");
+}
+
 const RECORDING_RULES: &str = r#"
 groups:
 - name: reads a later group
