@@ -124,6 +124,29 @@ test('pods belong to workloads of any kind and name, without recording rules', a
   }
 });
 
+test('a CronJob shows its schedule, and a metric without a source is named', async ({ page, server }) => {
+  const place = { cluster: 'dock', namespace: 'shop' };
+  const pod = { ...place, pod: 'custom-0' };
+  await server.pushMetrics([
+    gauge('kube_cronjob_info', { ...place, cronjob: 'backup', schedule: '@daily' }),
+    gauge('kube_cronjob_spec_suspend', { ...place, cronjob: 'backup' }),
+    gauge('kube_pod_info', { ...pod, created_by_kind: 'StatefulSet', created_by_name: 'custom' }),
+    gauge('kube_pod_status_phase', { ...pod, phase: 'Running' }),
+    counter('http_requests_total', { ...pod, code: '500' }, 1),
+  ]);
+  await page.goto(server.at('/ui/workloads', place));
+  const table = page.getByRole('table', { name: 'Workloads' });
+  await expect(table.getByRole('row', { name: 'custom' })).toContainText(/Unknown.*http_requests_total/);
+  await table.getByRole('link', { name: 'custom' }).click();
+  await expect(page.getByRole('main')).toContainText(
+    /No source knows http_requests_total.*diagnosis_sources/s,
+  );
+  await page.goBack();
+  await table.getByRole('link', { name: 'backup' }).click();
+  await expect(page.getByRole('group', { name: 'Schedule' })).toContainText(/@daily.*Suspended/);
+  await expect(page.getByRole('group', { name: 'Last success' })).toContainText('None');
+});
+
 test('a service leads to the workload whose pods send its spans', async ({ page, server }) => {
   const resource = { 'k8s.cluster.name': 'dock', 'k8s.namespace.name': 'pier', 'k8s.pod.name': 'winch-0' };
   const owner = { created_by_kind: 'StatefulSet', created_by_name: 'winch' };
