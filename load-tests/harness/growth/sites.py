@@ -77,9 +77,9 @@ def count(server: Server, signal: str) -> int:
         # A query would hide the latest samples.
         series = fetch(f'{server.read_url}/api/v1/export', **{'match[]': '{container="app"}'})
         return sum(len(json.loads(one)['values']) for one in series.splitlines())
-    # VictoriaTraces also keeps its index as rows.
+    # VictoriaTraces also keeps its index as rows, and by default hides the last 30 seconds.
     selected = 'span_id:*' if signal == 'traces' else '*'
-    return int(json.loads(fetch(f'{server.read_url}/select/logsql/query', query=f'{selected} | stats count() n'))['n'])
+    return int(json.loads(fetch(f'{server.read_url}/select/logsql/query', query=f'{selected} | stats count() n', disable_latency_offset='true'))['n'])
 
 
 def check_count(server: Server, signal: str, sent: int) -> None:
