@@ -14,8 +14,9 @@ use crate::{
     operator::{Batches, KeySet, matcher},
 };
 
-/// The first period has this much of the blocks, and each further one is so many times as long.
+/// The length of the first period.
 const FIRST_MS: i64 = 5 * 60_000;
+/// The factor by which the time that has been read grows with each period.
 const GROWTH: i64 = 8;
 /// The memory of a value in a set, apart from its text.
 const VALUE_BYTES: usize = 64;
