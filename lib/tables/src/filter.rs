@@ -106,7 +106,7 @@ pub enum Detail {
     Keys,
     /// The sum of a profile's `value` for each distinct row of the other columns.
     Sums,
-    /// All rows, whose lists of symbols may come as [`Stacks`](crate::Stacks).
+    /// The sum of a profile's `value` for each stack, and the bounds of the times. The stacks may come as [`Stacks`](crate::Stacks).
     Trees,
 }
 

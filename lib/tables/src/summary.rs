@@ -2,6 +2,7 @@
 
 mod profiles;
 mod spans;
+mod stacks;
 
 use arrow_array::{ArrayRef, BooleanArray, RecordBatch, new_null_array};
 use arrow_schema::ArrowError;
@@ -10,8 +11,9 @@ use arrow_select::filter::filter_record_batch;
 pub use self::{
     profiles::ProfileSums,
     spans::{has_keys, keys_row, of_spans},
+    stacks::StackSums,
 };
-use crate::{Column, Detail, Filter, Result, Selection, Table, filter_rows, new_batch};
+use crate::{Column, Detail, Filter, Result, Selection, Stacks, Table, filter_rows, new_batch};
 
 /// A scan, as far as a summary must know it.
 pub struct SummaryScan {
@@ -30,6 +32,8 @@ impl SummaryScan {
     pub fn is_covered(&self) -> bool {
         if self.table == crate::spans::table() {
             spans::covers(self)
+        } else if self.detail == Detail::Trees {
+            stacks::covers(self)
         } else {
             self.table == crate::profiles::table() && profiles::covers(self)
         }
@@ -41,6 +45,16 @@ impl SummaryScan {
             return spans::read(self, summary);
         }
         self.project(&self.passing(summary, &self.filters)?).map(Some)
+    }
+
+    /// [`Self::read`] for [`Detail::Trees`], whose summary is that of all row groups with this tree.
+    pub fn read_stacks(
+        &self,
+        sums: &RecordBatch,
+        group: usize,
+        tree: &Stacks,
+    ) -> Result<Option<RecordBatch>> {
+        stacks::read(self, sums, (group, tree))
     }
 
     /// The columns that filters read, apart from absent ones.

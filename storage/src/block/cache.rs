@@ -56,7 +56,7 @@ pub enum CacheKey {
     /// A tree of stacks.
     Stacks(BlockId, u32),
     /// The summary of a table's row group.
-    Summary(BlockId, u32),
+    Summary(BlockId, u64),
     /// The header of a span block's index.
     SpanIndex(BlockId),
     /// A column of a page of spans, keyed by a hash of the column, the row group and the first row.

@@ -52,6 +52,7 @@ const VERSION_KEY: &str = "sextant.version";
 const RESIDUAL_KEYS_KEY: &str = "sextant.residual_keys";
 const ROW_BYTES_KEY: &str = "sextant.row_bytes";
 const SUMMARIES_KEY: &str = "sextant.summaries";
+const STACK_SUMS_KEY: &str = "sextant.stack_sums";
 const STACK_DEPTH_KEY: &str = "sextant.stack_depth";
 
 const VERSION: &str = "1";

@@ -22,8 +22,8 @@ use sextant_storage::{
 use sextant_tables::{Column, Filter, Keys, Layout, Selection, Stacks, Table};
 
 use super::{
-    RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, STACK_DEPTH_KEY, SUMMARIES_KEY, TREES_VERSION, VERSION, VERSION_KEY,
-    invalid, opening, snapshot::parquet_object, summary::Summaries, write::filtered_places,
+    RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, STACK_DEPTH_KEY, STACK_SUMS_KEY, SUMMARIES_KEY, TREES_VERSION, VERSION,
+    VERSION_KEY, invalid, opening, snapshot::parquet_object, summary::Summaries, write::filtered_places,
 };
 
 /// What is cached about a block.
@@ -40,6 +40,7 @@ pub(super) struct Opened {
     /// The average size of a decoded row.
     row_bytes: usize,
     pub(super) summaries: Summaries,
+    pub(super) stack_sums: Summaries,
     /// The frames of the longest stack in its trees.
     pub(super) stack_depth: usize,
 }
@@ -105,8 +106,8 @@ async fn load(objects: &Objects, table: Table, stats: &ReadStats) -> Result<Open
     let layout = Arc::new(Layout::of_file(table, &schema, residual_keys));
     let row_bytes = entry(ROW_BYTES_KEY).parse().map_err(|e| corrupt(&e))?;
     let optional = |key| Some(entry(key)).filter(|value| !value.is_empty());
-    let summaries =
-        optional(SUMMARIES_KEY).map_or(Ok(Vec::new()), serde_json::from_str).map_err(|e| corrupt(&e))?;
+    let ranges = |key| optional(key).map_or(Ok(Vec::new()), serde_json::from_str).map_err(|e| corrupt(&e));
+    let (summaries, stack_sums) = (ranges(SUMMARIES_KEY)?, ranges(STACK_SUMS_KEY)?);
     let stack_depth = optional(STACK_DEPTH_KEY).map_or(Ok(0), str::parse).map_err(|e| corrupt(&e))?;
 
     let blooms = match table.spec.lookup_key {
@@ -120,7 +121,18 @@ async fn load(objects: &Objects, table: Table, stats: &ReadStats) -> Result<Open
     }
     let options = ArrowReaderOptions::new().with_schema(layout.schema().clone());
     let reader = ArrowReaderMetadata::try_new(footer.clone(), options).map_err(|e| corrupt(&e))?;
-    Ok(Opened { name, sums, reader, layout, blooms, place_blooms, row_bytes, summaries, stack_depth })
+    Ok(Opened {
+        name,
+        sums,
+        reader,
+        layout,
+        blooms,
+        place_blooms,
+        row_bytes,
+        summaries,
+        stack_sums,
+        stack_depth,
+    })
 }
 
 /// A column's index among the Parquet leaves, and its Bloom filter for each row group. `None` if a group lacks one.

@@ -11,7 +11,7 @@ use sextant_tables::{
     Column, Detail, Filter, Selection, batch_bytes, decode_ipc, encode_ipc, summary::SummaryScan,
 };
 
-use super::{SUMMARIES_KEY, TableBlock, invalid, write::ZSTD_LEVEL};
+use super::{TableBlock, invalid, write::ZSTD_LEVEL};
 
 /// A larger summary is not stored.
 const BYTES_MAX: usize = 16 << 20;
@@ -26,8 +26,8 @@ pub(super) fn encode(summary: Option<RecordBatch>) -> Result<Option<Bytes>> {
     stream.filter(|stream| stream.len() <= BYTES_MAX).map(compress).transpose()
 }
 
-pub(super) fn footer_entry(summaries: &Summaries) -> Result<Option<KeyValue>> {
-    let entry = KeyValue::new(SUMMARIES_KEY.to_owned(), serde_json::to_string(summaries).map_err(invalid)?);
+pub(super) fn footer_entry(key: &str, summaries: &Summaries) -> Result<Option<KeyValue>> {
+    let entry = KeyValue::new(key.to_owned(), serde_json::to_string(summaries).map_err(invalid)?);
     Ok(summaries.iter().any(Option::is_some).then_some(entry))
 }
 
@@ -40,10 +40,7 @@ impl TableBlock {
         filters: &[Filter],
         selection: &Selection,
     ) -> Option<SummaryScan> {
-        if self.opened.summaries.is_empty()
-            || !self.deletions.is_empty()
-            || matches!(detail, Detail::Rows | Detail::Trees)
-        {
+        if self.summaries(detail).is_empty() || !self.deletions.is_empty() || detail == Detail::Rows {
             return None;
         }
         let (columns, filters) = (columns.to_vec(), [self.filters(selection), filters.to_vec()].concat());
@@ -57,19 +54,26 @@ impl TableBlock {
         scan.is_covered().then_some(scan)
     }
 
-    pub(super) fn summary_range(&self, group: usize) -> Option<Range<u64>> {
-        self.opened.summaries.get(group)?.clone()
+    fn summaries(&self, detail: Detail) -> &Summaries {
+        if detail == Detail::Trees { &self.opened.stack_sums } else { &self.opened.summaries }
     }
 
-    pub fn has_summary(&self, group: usize) -> bool {
-        self.summary_range(group).is_some()
+    pub(super) fn summary_range(&self, group: usize, detail: Detail) -> Option<Range<u64>> {
+        self.summaries(detail).get(group)?.clone()
+    }
+
+    pub fn has_summary(&self, group: usize, scan: &SummaryScan) -> bool {
+        self.summary_range(group, scan.detail).is_some()
     }
 
     /// Adds the bytes that [`Self::read_summary`] needs.
-    pub fn summary_ranges(&self, group: usize, out: &mut ReadRanges) {
-        if !out.has_decoded(&self.objects, &CacheKey::Summary(self.meta().id, group as u32)) {
-            out.add(&self.objects, self.opened.name, self.summary_range(group));
+    pub fn summary_ranges(&self, group: usize, scan: &SummaryScan, out: &mut ReadRanges) {
+        if let Some(range) = self.summary_range(group, scan.detail)
+            && !out.has_decoded(&self.objects, &CacheKey::Summary(self.meta().id, range.start))
+        {
+            out.add(&self.objects, self.opened.name, [range]);
         }
+        self.tree_ranges(group, &scan.columns, out);
     }
 
     /// The result of a scan in one row group, with the memory that it holds. `None` if the group's rows must be read.
@@ -78,10 +82,8 @@ impl TableBlock {
         group: usize,
         scan: &SummaryScan,
     ) -> Result<Option<(RecordBatch, usize)>> {
-        let (key, Some(range)) = (CacheKey::Summary(self.meta().id, group as u32), self.summary_range(group))
-        else {
-            return Ok(None);
-        };
+        let Some(range) = self.summary_range(group, scan.detail) else { return Ok(None) };
+        let key = CacheKey::Summary(self.meta().id, range.start);
         let summary: Arc<RecordBatch> = match self.objects.cache().parsed(&key) {
             Some(known) => known,
             None => {
@@ -96,6 +98,13 @@ impl TableBlock {
                 summary
             }
         };
-        Ok(scan.read(&summary).map_err(|e| self.corrupt(e))?.map(|rows| (rows, batch_bytes(&summary))))
+        let rows = if scan.detail == Detail::Trees {
+            let block = self.clone().for_group(group, &scan.columns, scan.detail).await?;
+            let (_, tree) = block.trees.first().ok_or_else(|| self.corrupt("sums without a tree"))?;
+            scan.read_stacks(&summary, group, tree)
+        } else {
+            scan.read(&summary)
+        };
+        Ok(rows.map_err(|e| self.corrupt(e))?.map(|rows| (rows, batch_bytes(&summary))))
     }
 }

@@ -1,6 +1,12 @@
 //! Writes sorted rows as a block.
 
-use arrow_array::{RecordBatch, cast::AsArray, types::TimestampNanosecondType};
+use std::ops::Range;
+
+use arrow_array::{
+    RecordBatch,
+    cast::AsArray,
+    types::{Int32Type, TimestampNanosecondType},
+};
 use arrow_schema::{DataType, FieldRef};
 use bytes::Bytes;
 use parquet::{
@@ -15,11 +21,13 @@ use parquet::{
 use sextant_proto::FormatVersion;
 use sextant_storage::{BlockFiles, BlockId, Result, names};
 use sextant_tables::{
-    Layout, ResidualKeys, TREE_COLUMN, Table, batch_bytes, profiles, sorted_batches, summary::ProfileSums,
+    Layout, ResidualKeys, TREE_COLUMN, Table, batch_bytes, profiles, sorted_batches,
+    summary::{ProfileSums, StackSums},
 };
 
 use super::{
-    RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, STACK_DEPTH_KEY, TREES_VERSION, VERSION, VERSION_KEY, invalid,
+    RESIDUAL_KEYS_KEY, ROW_BYTES_KEY, STACK_DEPTH_KEY, STACK_SUMS_KEY, SUMMARIES_KEY, TREES_VERSION, VERSION,
+    VERSION_KEY, invalid,
     stacks::{StacksWriter, TREE_BYTES},
     summary::{self, Summaries},
     symbols,
@@ -140,6 +148,9 @@ struct OpenFile {
     /// Those of the open row group, if the table has profiles.
     sums: Option<ProfileSums>,
     summaries: Summaries,
+    /// Those of the open tree.
+    tree_sums: StackSums,
+    stack_sums: Summaries,
 }
 
 impl OpenFile {
@@ -153,6 +164,8 @@ impl OpenFile {
             stacks: layout.schema().column_with_name(TREE_COLUMN).map(|_| StacksWriter::new()).transpose()?,
             sums: (table == profiles::table()).then(ProfileSums::default),
             summaries: Vec::new(),
+            tree_sums: StackSums::default(),
+            stack_sums: Vec::new(),
             layout,
         })
     }
@@ -166,38 +179,51 @@ impl OpenFile {
             self.end_group()?;
         }
         self.sums.iter_mut().try_for_each(|sums| sums.add(batch)).map_err(invalid)?;
-        self.rows.write(&self.layout.split(batch).map_err(invalid)?).map_err(invalid)
+        let file = self.layout.split(batch).map_err(invalid)?;
+        if self.sums.is_some() && self.stacks.is_some() {
+            let stacks = file.column(profiles::column::STACK).as_primitive::<Int32Type>().values();
+            self.tree_sums.add(batch, stacks, self.rows.flushed_row_groups().len()).map_err(invalid)?;
+        }
+        self.rows.write(&file).map_err(invalid)
+    }
+
+    /// Appends a summary, and returns where it is.
+    fn append(&mut self, summary: Option<RecordBatch>) -> Result<Option<Range<u64>>> {
+        let Some(stored) = summary::encode(summary)? else { return Ok(None) };
+        let start = self.rows.bytes_written() as u64;
+        self.rows.write_all(&stored).map_err(invalid)?;
+        Ok(Some(start..start + stored.len() as u64))
     }
 
     fn end_group(&mut self) -> Result<()> {
         self.rows.flush().map_err(invalid)?;
         let Some(sums) = self.sums.as_mut().map(std::mem::take) else { return Ok(()) };
-        if let Some(stored) = summary::encode(sums.finish().map_err(invalid)?)? {
-            let start = self.rows.bytes_written() as u64;
-            self.rows.write_all(&stored).map_err(invalid)?;
-            self.summaries.resize(self.rows.flushed_row_groups().len() - 1, None);
-            self.summaries.push(Some(start..start + stored.len() as u64));
-        }
+        let range = self.append(sums.finish().map_err(invalid)?)?;
+        self.summaries.resize(self.rows.flushed_row_groups().len(), range);
         Ok(())
     }
 
     /// All rows of a row group refer to the same trees.
     fn end_trees(&mut self) -> Result<()> {
         self.end_group()?;
+        let sums = std::mem::take(&mut self.tree_sums).finish().map_err(invalid)?;
+        let range = self.append(sums)?;
+        self.stack_sums.resize(self.rows.flushed_row_groups().len(), range);
         let Some(stacks) = &mut self.stacks else { return Ok(()) };
         self.layout.take_trees().map_err(invalid)?.iter().try_for_each(|tree| stacks.push(tree))
     }
 
     fn finish(mut self, name: &'static str, row_bytes: usize) -> Result<Vec<(&'static str, Bytes)>> {
         self.end_trees()?;
-        let Self { layout, mut rows, stacks, summaries, .. } = self;
+        let Self { layout, mut rows, stacks, summaries, stack_sums, .. } = self;
         let version = if stacks.is_some() { TREES_VERSION } else { VERSION };
         let depth =
             stacks.as_ref().map(|stacks| KeyValue::new(STACK_DEPTH_KEY.to_owned(), stacks.depth.to_string()));
         for entry in footer_entries(version, layout.residual_keys(), row_bytes)?
             .into_iter()
             .chain(depth)
-            .chain(summary::footer_entry(&summaries)?)
+            .chain(summary::footer_entry(SUMMARIES_KEY, &summaries)?)
+            .chain(summary::footer_entry(STACK_SUMS_KEY, &stack_sums)?)
         {
             rows.append_key_value_metadata(entry);
         }

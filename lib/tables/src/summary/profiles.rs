@@ -14,7 +14,7 @@ const COLUMNS: [usize; 11] =
     [TIME, CLUSTER, NAMESPACE, POD, CONTAINER, NODE, SERVICE_NAME, PROFILE_TYPE, LABELS, PROFILE_ID, VALUE];
 const KEYS: &[usize] = COLUMNS.split_at(COLUMNS.len() - 1).0;
 /// A summary is only stored if each of its rows stands for this many on average.
-const SAMPLES_MIN: usize = 16;
+pub(super) const SAMPLES_MIN: usize = 16;
 
 /// Builds the summary of a row group.
 #[derive(Default)]

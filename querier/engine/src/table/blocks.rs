@@ -55,7 +55,7 @@ impl Step {
         match self {
             Self::Pages(pages, _) => pages.ranges(columns, out),
             Self::Rows(block, group, _) => block.ranges(group, columns, out),
-            Self::Summary(block, group, ..) => block.summary_ranges(*group, out),
+            Self::Summary(block, group, scan, _) => block.summary_ranges(*group, scan, out),
         }
     }
 }
@@ -154,7 +154,7 @@ impl Running {
             block.summary_scan(self.detail, &self.scan.columns, &self.filters, &selection).map(Arc::new);
         let opened = block.clone();
         let mut add = |group: usize, rows: Step| {
-            let step = match summaries.clone().filter(|_| opened.has_summary(group)) {
+            let step = match summaries.clone().filter(|scan| opened.has_summary(group, scan)) {
                 Some(scan) => Step::Summary(opened.clone(), group, scan, Box::new(rows)),
                 None => rows,
             };

@@ -228,7 +228,9 @@ impl SpanWriter {
         let rows = block.footer().row_group(group).num_rows() as usize;
         self.decoded_bytes += rows * (GROUP_BYTES / block.rows_in(GROUP_BYTES));
         self.append(chunks, rows).map_err(invalid)?;
-        self.append_summary(block.fetch(block.summary_range(group).as_slice()).await?.pop())
+        self.append_summary(
+            block.fetch(block.summary_range(group, sextant_tables::Detail::Keys).as_slice()).await?.pop(),
+        )
     }
 
     /// Follows each row group.
@@ -282,7 +284,7 @@ impl SpanWriter {
         let rows: usize = self.index.pages.iter().map(|page| page.rows.len()).sum();
         for entry in footer_entries(VERSION, &keys, self.decoded_bytes / rows.max(1))?
             .into_iter()
-            .chain(summary::footer_entry(&self.summaries)?)
+            .chain(summary::footer_entry(crate::SUMMARIES_KEY, &self.summaries)?)
         {
             self.file.append_key_value_metadata(entry);
         }

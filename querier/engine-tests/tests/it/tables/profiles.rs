@@ -288,6 +288,41 @@ async fn a_large_block_has_several_trees_and_sums_that_save_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn whole_services_are_read_from_sums_whatever_their_number_of_samples() {
+    let mut read = Vec::new();
+    for count in [60, 2400] {
+        let folder = tempfile::tempdir().unwrap();
+        let fixture = Fixture::open(folder.path(), table()).await;
+        let repeated = |number| Profile { time_ns: START_NS + number * SECOND, ..profile(number % 6) };
+        let profiles = Vec::from_iter((0..count).map(repeated));
+        fixture.write_profiles(&profiles).await;
+        fixture.flush().await;
+        fixture.compact().await;
+        let querier = fixture.querier_of(fixture.cold_source());
+        let everything = ProfileQuery { range: i64::MIN..=i64::MAX, ..query("") };
+        let merged = querier.merge(std::slice::from_ref(&fixture.tenant), everything, false).await.unwrap();
+        let samples = profiles.iter().flat_map(|profile| &profile.samples);
+        let total: i128 = merged.tree.roots().map(|root| root.total).sum();
+        assert_eq!(total, samples.map(|sample| i128::from(sample.values[1])).sum::<i128>());
+
+        let DataSource { manifests, shards, cache, .. } = fixture.cold_source();
+        let view =
+            TableSource { manifests, shards, cache }.view(&fixture.tenant, table(), None).await.unwrap();
+        let columns = sextant_profile_eval::Aggregation::Merge { with_sources: false }.columns();
+        let (columns, mut rows) = (Vec::from_iter(columns.into_iter().map(Column::Stored)), 0);
+        for meta in &view.manifest.blocks {
+            let block = view.open(meta).await.unwrap();
+            let scan = block.summary_scan(Detail::Trees, &columns, &[], &Selection::default()).unwrap();
+            for group in block.row_groups(None) {
+                rows += block.read_summary(group.index, &scan).await.unwrap().unwrap().0.num_rows();
+            }
+        }
+        read.push(rows);
+    }
+    assert!(read[0] > 0 && read[0] == read[1], "{read:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_scope_has_the_profiles_with_any_spelling_of_its_namespace() {
     let folder = tempfile::tempdir().unwrap();
     let mut fixture = Fixture::open(folder.path(), table()).await;
