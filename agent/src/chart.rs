@@ -27,7 +27,7 @@ pub(crate) fn commands() -> Vec<Command> {
     vec![fill_secret.hide(true), stop_upgrade.hide(true), require_stated.hide(true)]
 }
 
-/// Fails if a backend is installed that lacks a default. The image has no shell to do this.
+/// Fails if what is installed does not suit the new values. The image has no shell to do this.
 pub(crate) fn stop_upgrade(given: &ArgMatches) -> Result<()> {
     let is_set = |name: &str| env::var_os(text(given, name)).is_some();
     ensure!(!is_set("INSTALLED") || is_set("IN_EFFECT"), "{STOPPED}. {}", text(given, "ADVICE"));

@@ -139,7 +139,7 @@ impl Plan {
         let mut config = config.clone();
         if !self.does_node || matches!(node, Node::OtherMachine) {
             // They would be stored as a node's.
-            config.turn_off("agent.host_metrics");
+            config.set("agent.host_metrics", "false");
         }
         let cluster_name = config.text("agent.cluster").to_owned();
         Context {

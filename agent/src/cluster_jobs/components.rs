@@ -21,7 +21,7 @@ use sextant_agent_source::Finding;
 use tokio::{sync::Semaphore, time::Instant};
 
 use self::{
-    monitored::{Reached, StandIn, is_covered, stand_ins},
+    monitored::{Proofs, Reached, StandIn, is_covered, stand_ins},
     site::{Access, COMPONENTS, Site, Sites},
 };
 use super::{CHECK_TIMEOUT, ClusterJobs, PAUSE, coverage::Claim, rules::discard};
@@ -49,6 +49,10 @@ const KUBELET_PATHS: [(&str, &str); 4] = [
     // cAdvisor has these.
     ("/metrics/resource", "container_(cpu_usage_seconds_total|memory_working_set_bytes|start_time_seconds)"),
 ];
+
+fn paths(site: &Site) -> &'static [(&'static str, &'static str)] {
+    if site.job == "kubelet" { &KUBELET_PATHS } else { &[("/metrics", "")] }
+}
 
 /// Validates `agent.scrape.components`.
 pub(crate) fn check_names(list: &str) -> Result<(), String> {
@@ -102,7 +106,7 @@ impl<'a> Components<'a> {
         let mut changes = self.jobs.agent.discoverer().changes();
         let mut known: BTreeMap<Site, Reach> = BTreeMap::new();
         let ClusterJobs { agent, settings, .. } = self.jobs;
-        let mut published = None;
+        let (mut published, mut proofs) = (None, Proofs::default());
         agent.covered.known(settings.side).await;
         loop {
             let changed = agent.covered.changed();
@@ -121,6 +125,7 @@ impl<'a> Components<'a> {
             };
             let sites: Vec<_> = known.iter().filter_map(address).collect();
             let claims = agent.covered.claims((!settings.is_alone).then_some(settings.side));
+            let claims = proofs.working(self.jobs, claims, &sites).await;
             let input = (sites, claims);
             if published.as_ref() != Some(&input) {
                 self.jobs.publish("components", self.scrape_jobs(&input.0, &input.1)?);
@@ -183,8 +188,7 @@ impl<'a> Components<'a> {
             Vec::from_iter(sites.iter().filter_map(|(site, address)| Some((site, address.as_ref()?))));
         for same in targets.chunk_by(|(a, _), (b, _)| (a.job, a.access) == (b.job, b.access)) {
             let Some((first, _)) = same.first() else { continue };
-            let paths: &[_] = if first.job == "kubelet" { &KUBELET_PATHS } else { &[("/metrics", "")] };
-            for path in paths {
+            for path in paths(first) {
                 let mut free = same.to_vec();
                 free.retain(|(site, address)| !is_covered(claims, site, address, path.0));
                 if !free.is_empty() {

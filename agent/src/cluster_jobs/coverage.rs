@@ -68,17 +68,19 @@ pub(super) struct Claim {
     pub target: Arc<Target>,
     /// The component for whose monitor an agent stands in.
     pub delegated: Option<&'static str>,
+    /// Whether this side cannot read its credentials.
+    pub is_untried: bool,
 }
 
 impl Claim {
-    fn candidate(&self, names: &'static Regex) -> Candidate {
+    pub fn candidate(&self, names: Option<&'static Regex>) -> Candidate {
         Candidate { job: self.job.clone(), target: self.target.clone(), names }
     }
 }
 
 impl PartialEq for Claim {
     fn eq(&self, other: &Self) -> bool {
-        let parts = |Self { job, target, delegated }: &Self| {
+        let parts = |Self { job, target, delegated, .. }: &Self| {
             (job.generation, target.key(), target.interval, target.timeout, *delegated)
         };
         parts(self) == parts(other)
@@ -215,6 +217,7 @@ impl<'a> Survey<'a> {
         self.jobs.settled(|| providers.iter().flatten().flat_map(Provider::statuses).collect()).await;
         let mut coverage = Coverage::default();
         for (job, providers) in jobs.iter().zip(&providers) {
+            let is_untried = assumed.iter().any(|assumed| Arc::ptr_eq(assumed, job));
             let mut add = |labels: LabelsBuilder, is_discovered: bool| {
                 if (!is_discovered || self.is_relevant(&labels))
                     && let Ok(Discovered::Kept(target)) = Target::discover(&job.config, labels)
@@ -222,15 +225,19 @@ impl<'a> Survey<'a> {
                     // A static target can have any meta labels.
                     let may_delegate = is_discovered && job.overlap.precedence.overrides();
                     let delegated = delegation.component(&target).filter(|_| may_delegate);
-                    coverage.claims.push(Claim { job: job.clone(), target: Arc::new(target), delegated });
+                    coverage.claims.push(Claim {
+                        job: job.clone(),
+                        target: Arc::new(target),
+                        delegated,
+                        is_untried,
+                    });
                 }
             };
             job.static_targets().for_each(|labels| add(labels, false));
             providers.iter().for_each(|provider| provider.targets(&mut |labels| add(labels, true)));
         }
         self.providers = providers.into_iter().flatten().collect();
-        let (untried, tried): (Vec<_>, Vec<_>) =
-            coverage.claims.iter().partition(|claim| assumed.iter().any(|job| Arc::ptr_eq(job, &claim.job)));
+        let (untried, tried): (Vec<_>, Vec<_>) = coverage.claims.iter().partition(|claim| claim.is_untried);
         let (has_host, objects) =
             (self.has_host(&tried, &untried).await, self.objects(&tried, &untried, delegation).await);
         Coverage { has_host, objects, ..coverage }
@@ -276,7 +283,7 @@ impl<'a> Survey<'a> {
         let candidates = tried
             .iter()
             .filter(|claim| (is_named(&claim.target) || has_own_port(&claim.target)) && fits(&claim.target));
-        let candidates = Vec::from_iter(candidates.map(|claim| claim.candidate(&HOST_NAMES)));
+        let candidates = Vec::from_iter(candidates.map(|claim| claim.candidate(Some(&HOST_NAMES))));
         let others =
             Vec::from_iter(untried.iter().filter(|claim| is_named(&claim.target) && fits(&claim.target)));
         let mut has_host = self.host_trials.answered(&candidates).await.contains(&true);
@@ -298,7 +305,7 @@ impl<'a> Survey<'a> {
         };
         let [tried, untried] =
             [tried, untried].map(|claims| Vec::from_iter(claims.iter().copied().filter(|claim| fits(claim))));
-        let candidates = Vec::from_iter(tried.iter().map(|claim| claim.candidate(&OBJECT_NAMES)));
+        let candidates = Vec::from_iter(tried.iter().map(|claim| claim.candidate(Some(&OBJECT_NAMES))));
         let answered = self.object_trials.answered(&candidates).await;
         let pod =
             |claim: &Claim| format!("{}/{}", claim.target.meta("namespace"), claim.target.meta("pod_name"));

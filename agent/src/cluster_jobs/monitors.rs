@@ -172,16 +172,14 @@ impl<'a> Monitors<'a> {
             if settings.side == Side::Cluster {
                 let failing = agent.failing_targets();
                 let unserved = self.known.values().flat_map(|known| known.unserved.values());
-                let with_secrets =
-                    self.known.values().filter(|known| !known.translation.references.is_empty());
-                let down =
-                    with_secrets.flat_map(|known| known.translation.jobs.values()).flat_map(|(_, job)| {
-                        failing
-                            .get(&job.config.job_name)
-                            .into_iter()
-                            .flatten()
-                            .map(move |url| (&**job, &**url))
-                    });
+                let with_credentials = self.known.values().flat_map(|known| {
+                    let has_secrets = !known.translation.references.is_empty();
+                    let jobs = known.translation.jobs.values();
+                    jobs.filter(move |(_, job)| has_secrets || job.config.authorization.is_some())
+                });
+                let down = with_credentials.flat_map(|(_, job)| {
+                    failing.get(&job.config.job_name).into_iter().flatten().map(move |url| (&**job, &**url))
+                });
                 agent.unusable.set(unserved.map(|(_, job)| (&**job, "")).chain(down));
             }
             let start = Instant::now();

@@ -1,4 +1,4 @@
-//! Scrapes a target that looks like an exporter until it has once served the exporter's series (ADR 63).
+//! Scrapes a target that looks like an exporter or a component until it has once served its series (ADR 63).
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 pub(super) struct Candidate {
     pub job: Arc<Job>,
     pub target: Arc<Target>,
-    pub names: &'static Regex,
+    pub names: Option<&'static Regex>,
 }
 
 #[derive(Clone, Copy)]
@@ -57,7 +57,8 @@ impl Candidate {
         if trial.due.is_some_and(|due| due <= now) {
             let fetched = self.job.fetcher.fetch(&self.target, bodies).await;
             // Every format has the names as plain bytes.
-            let has_answered = fetched.is_ok_and(|fetched| self.names.is_match(&fetched.body));
+            let has_answered =
+                fetched.is_ok_and(|fetched| self.names.is_none_or(|names| names.is_match(&fetched.body)));
             let pause = trial.known_since.elapsed().clamp(PAUSE_MIN, PAUSE_MAX);
             trial.due = (!has_answered).then(|| Instant::now() + pause);
         }

@@ -1,6 +1,6 @@
-//! Tells node agents which monitors lack their Secrets, and which targets fail with them. Only the cluster agent can read those (ADR 63).
+//! Tells node agents which monitors lack their Secrets, and which targets fail with credentials. Only the cluster agent can read those (ADR 63).
 //!
-//! The leader lists both in its Lease. A node agent reads the list only while it would leave its host to a monitor with credentials.
+//! The leader lists both in its Lease. A node agent reads the list only while it would leave its host or a component to a monitor with credentials.
 
 use std::{sync::Arc, time::Duration};
 
@@ -77,7 +77,7 @@ impl LeadersList {
                     let error = lease::explain(&error);
                     tracing::warn!(
                         error,
-                        "cannot read in the Lease {namespace}/{name} whether node-exporter's monitor is usable"
+                        "cannot read in the Lease {namespace}/{name} whether a monitor is usable"
                     );
                 }
                 _ => {}

@@ -205,6 +205,32 @@ fn an_exporter_covers_nothing_until_it_has_served_its_series() {
 }
 
 #[test]
+fn a_components_monitor_covers_nothing_until_it_has_answered() {
+    let cluster = ClusterDouble::start();
+    let metadata = "metadata: {namespace: kube-system, labels: {k8s-app: kube-dns}}";
+    add(&cluster, "services", "kube-dns", metadata);
+    add(
+        &cluster,
+        "endpoints",
+        "kube-dns",
+        &format!("{metadata}\n{}", endpoints("").replace("web", "metrics")),
+    );
+    let monitor = |scheme: &str| {
+        let spec = format!(
+            "spec: {{namespaceSelector: {{matchNames: [kube-system]}}, endpoints: [{{scheme: {scheme}}}]}}"
+        );
+        add(&cluster, "servicemonitors", "dns", &spec);
+    };
+    // The double does not speak TLS.
+    monitor("https");
+    let _agents = start(&cluster, &["--agent.state.enabled=false", "--agent.scrape.components=coredns"]);
+    expect(&cluster, "up", &["job"], &["coredns", "kube-dns"]);
+    expect(&cluster, "a", &["job"], &["coredns"]);
+    monitor("http");
+    expect(&cluster, "a", &["job"], &["kube-dns"]);
+}
+
+#[test]
 fn object_metrics_yield_to_a_ready_exporter() {
     let exporter = |arguments, ready| pod("kube-state-metrics", "node", "", arguments, ready);
     let cluster = ClusterDouble::start();

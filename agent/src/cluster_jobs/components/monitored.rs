@@ -2,11 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::site::{Access, Site};
+use super::{
+    paths,
+    site::{Access, Site},
+};
 use crate::{
     cluster_jobs::{
+        ClusterJobs, Side,
         coverage::Claim,
         delegation::{has_discovered_address, is_of_kubelet_service},
+        trials::Trials,
+        unusable::LeadersList,
     },
     scrape::{JobConfig, StaticGroup, format_duration},
 };
@@ -58,6 +64,45 @@ pub(super) fn is_covered(claims: &[Claim], site: &Site, address: &str, path: &st
             site.access == Access::Plain && own_path == path && (target.address() == address || is_second)
         }
     })
+}
+
+/// Tells which claims work.
+#[derive(Default)]
+pub(super) struct Proofs {
+    trials: Trials,
+    unusable: LeadersList,
+}
+
+impl Proofs {
+    /// The claims that are delegated, and those that cover a site and have answered.
+    pub async fn working(&mut self, jobs: &ClusterJobs, claims: Vec<Claim>, sites: &[Reached]) -> Vec<Claim> {
+        let (mut working, mut tried) = (Vec::new(), Vec::new());
+        for claim in claims {
+            let covers = |(site, address): &Reached| {
+                let is_covered =
+                    |address, path| is_covered(std::slice::from_ref(&claim), site, address, path);
+                address
+                    .as_ref()
+                    .is_some_and(|address| paths(site).iter().any(|(path, _)| is_covered(address, path)))
+            };
+            // A node agent's token may allow less than that of the agent that scrapes.
+            let has_other_token =
+                jobs.settings.side == Side::Node && claim.job.config.authorization.is_some();
+            if claim.delegated.is_some() {
+                working.push(claim);
+            } else if !sites.iter().any(covers) {
+                continue;
+            } else if !claim.is_untried && !has_other_token {
+                tried.push(claim);
+            } else if !self.unusable.has(jobs, &claim.job, claim.target.url.as_str()).await {
+                working.push(claim);
+            }
+        }
+        let answered =
+            self.trials.answered(&Vec::from_iter(tried.iter().map(|claim| claim.candidate(None)))).await;
+        working.extend(tried.into_iter().zip(answered).filter_map(|(claim, has)| has.then_some(claim)));
+        working
+    }
 }
 
 pub(super) fn stand_ins<'a>(claims: &'a [Claim], sites: &'a [Reached], side: &str) -> Vec<StandIn<'a>> {
