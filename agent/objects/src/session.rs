@@ -24,7 +24,7 @@ use crate::{
     discovery::{Discovered, keep_discovering, name_of},
     event::event,
     metrics::Counters,
-    store::Store,
+    store::{OWNED, Store},
 };
 
 const UPLOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,6 +37,7 @@ const REPAIR_PAUSE_MIN: Duration = Duration::from_secs(5);
 const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(900);
 
 const EVENTS: &str = "/Event";
+const PODS: &str = "/Pod";
 /// A change of these may add or remove kinds.
 const DEFINITIONS: &[&str] =
     &["apiextensions.k8s.io/CustomResourceDefinition", "apiregistration.k8s.io/APIService"];
@@ -82,6 +83,10 @@ struct Kind {
 }
 
 impl Kind {
+    fn is_settled(&self) -> bool {
+        self.was_listed || self.failure.is_some()
+    }
+
     /// Whether an object that the store does not know was created during the session.
     fn is_new(&self, object: &Value) -> bool {
         let created = || parse_time(text(object, "/metadata/creationTimestamp"));
@@ -166,10 +171,23 @@ impl Session {
                 self.kinds
                     .entry(name.as_str().into())
                     .or_insert_with(|| Kind { absent_at, ..Default::default() });
-                self.start_feed(name, resource.clone());
+                if name != PODS {
+                    self.start_feed(name, resource.clone());
+                }
             }
         }
         self.discovered = Some(discovered);
+        self.start_pods();
+    }
+
+    /// Pods are listed after their controllers, which name their workloads.
+    fn start_pods(&mut self) {
+        if self.kinds.get(PODS).is_some_and(|pods| pods.resource.is_none())
+            && OWNED.iter().filter_map(|name| self.kinds.get(*name)).all(Kind::is_settled)
+            && let Some(pods) = self.discovered.as_ref().and_then(|discovered| discovered.kinds.get(PODS))
+        {
+            self.start_feed(PODS, pods.clone());
+        }
     }
 
     fn start_feed(&mut self, name: &str, resource: Resource) {
@@ -231,6 +249,7 @@ impl Session {
                 kind.failure = Some(error);
             }
         }
+        self.start_pods();
     }
 
     async fn delete_missing(&mut self, kind: &str, time: i64) {
@@ -292,7 +311,7 @@ impl Session {
 
     /// Sends an inventory once every kind has listed or failed, and another when it can cover more.
     async fn send_inventory(&mut self) {
-        let is_settled = self.kinds.values().all(|kind| kind.was_listed || kind.failure.is_some());
+        let is_settled = self.kinds.values().all(Kind::is_settled);
         let Some(discovered) = self.discovered.as_ref().filter(|_| is_settled) else { return };
         let excluded =
             discovered.kinds.keys().filter(|name| !self.kinds.contains_key(name.as_str())).cloned();

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 use sextant_agent_source::now_ns;
-use sextant_kubernetes::{Action, ObjectRef, Redactor, Version, diff, shorten, text, workload};
+use sextant_kubernetes::{Action, ObjectRef, Redactor, Version, controller, diff, shorten, text, workload};
 
 use crate::{
     managers::{Writer, Written, last_writer, manager_of_update},
@@ -16,6 +16,9 @@ use crate::{
 
 /// With a diff and its paths, a row stays below the backend's default `max_row_size`.
 const OBJECT_BYTES_MAX: usize = 3 << 19;
+
+/// The controllers of pods whose owner, if they have one, is the workload.
+pub const OWNED: [&str; 3] = ["apps/ReplicaSet", "batch/Job", "/ReplicationController"];
 
 pub struct Store {
     pub redactor: Redactor,
@@ -34,6 +37,7 @@ struct Known {
     time: i64,
     /// Whether a list of the kind has begun and not yet shown the object.
     is_missing: bool,
+    workload: Box<str>,
     writers: Box<[Writer]>,
     compressed: Box<[u8]>,
 }
@@ -43,10 +47,10 @@ impl Known {
         serde_json::from_slice(&zstd::decode_all(&*self.compressed).ok()?).ok()
     }
 
-    /// It increases even if the clock steps back.
-    fn next_time(&mut self, now: i64) -> i64 {
+    /// The time and the workload of its next record. The time increases even if the clock steps back.
+    fn next_record(&mut self, now: i64) -> (i64, String) {
         self.time = now.max(self.time + 1);
-        self.time
+        (self.time, self.workload.to_string())
     }
 }
 
@@ -88,6 +92,7 @@ impl Store {
             version,
             time: 0,
             is_missing: false,
+            workload: self.workload_of(&uid, &object).into(),
             writers: entries.iter().map(Writer::of).collect(),
             compressed: self.compressor.compress(json.as_bytes()).unwrap_or_default().as_slice().into(),
         };
@@ -109,7 +114,7 @@ impl Store {
                 None => Some(listed(&known)),
             };
         let version =
-            version.map(|version| self.complete(version, known.next_time(now_ns()), &uid, object, json));
+            version.map(|version| self.complete(version, known.next_record(now_ns()), &uid, object, json));
         self.objects.insert(uid.into(), known);
         version
     }
@@ -118,12 +123,12 @@ impl Store {
     pub fn delete(&mut self, kind: &Arc<str>, mut object: Value) -> Option<Version> {
         let uid = uid_of(kind, &object);
         self.objects.get(&*uid).filter(|known| known.kind == *kind)?;
-        let time = self.objects.remove(&*uid)?.next_time(now_ns());
+        let record = self.objects.remove(&*uid)?.next_record(now_ns());
         self.clean(&mut object);
         let json = object.to_string();
         Some(self.complete(
             Version { action: Action::Deleted, ..Default::default() },
-            time,
+            record,
             &uid,
             object,
             json,
@@ -149,15 +154,25 @@ impl Store {
         let mut known = self.objects.remove(uid)?;
         let object = known.object()?;
         let (version, json) = (Version { action: Action::Deleted, ..Default::default() }, object.to_string());
-        Some(self.complete(version, known.next_time(time), uid, object, json))
+        Some(self.complete(version, known.next_record(time), uid, object, json))
     }
 
     /// The record of an object as if it had just been found.
     pub fn listed(&mut self, uid: &str) -> Option<Version> {
         let known = self.objects.get_mut(uid)?;
-        let (version, time, object) = (listed(known), known.next_time(now_ns()), known.object()?);
+        let (version, record, object) = (listed(known), known.next_record(now_ns()), known.object()?);
         let json = object.to_string();
-        Some(self.complete(version, time, uid, object, json))
+        Some(self.complete(version, record, uid, object, json))
+    }
+
+    /// A pod has the workload of its controller, and keeps it when that is deleted first.
+    fn workload_of<'a>(&'a self, uid: &str, object: &'a Value) -> &'a str {
+        let is_owned =
+            |owner: &&Value| OWNED.iter().any(|kind| kind.rsplit('/').next() == owner["kind"].as_str());
+        let owner = controller(object).filter(|_| object["kind"] == "Pod").filter(is_owned);
+        let known =
+            owner.and_then(|owner| self.objects.get(text(owner, "/uid")).or_else(|| self.objects.get(uid)));
+        known.map_or_else(|| workload(object).map_or("", |workload| workload.name), |known| &known.workload)
     }
 
     /// Redacts an object, and takes out its `managedFields`.
@@ -172,7 +187,7 @@ impl Store {
     fn complete(
         &self,
         version: Version,
-        time: i64,
+        (time, workload): (i64, String),
         uid: &str,
         mut object: Value,
         mut json: String,
@@ -187,7 +202,6 @@ impl Store {
             uid: uid.to_owned(),
         };
         let resource_version = field("/metadata/resourceVersion");
-        let workload = workload(&object).map_or("", |workload| workload.name).to_owned();
         if json.len() > OBJECT_BYTES_MAX {
             self.counters.shortened.fetch_add(1, Relaxed);
             shorten(&mut object, OBJECT_BYTES_MAX);
@@ -215,6 +229,32 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_pod_has_the_workload_of_its_controller() {
+        let object = |kind: &str, name: &str, version: &str, [owner_kind, owner]: [&str; 2]| {
+            let owner =
+                json!({"kind": owner_kind, "name": owner, "uid": owner, "controller": owner_kind != "-"});
+            json!({"kind": kind, "metadata": {"name": name, "uid": name, "resourceVersion": version, "ownerReferences": [owner]}, "spec": version})
+        };
+        let (jobs, pods) = ("batch/Job".into(), "/Pod".into());
+        for (job, owner, expected) in [
+            ("backup-by-hand", ["CronJob", "backup"], "backup"),
+            ("import-20270110", ["-", ""], "import-20270110"),
+            ("queue-x7k2p", ["ScaledJob", "queue"], "queue"),
+        ] {
+            let mut store = Store::new(crate::fuzz::redactor(), Arc::default());
+            let pod = |version| object("Pod", "pod", version, ["Job", job]);
+            store.apply(&jobs, object("Job", job, "1", owner), true);
+            assert_eq!(store.apply(&pods, pod("1"), true).unwrap().workload, expected);
+            store.delete(&jobs, object("Job", job, "2", owner));
+            assert_eq!(store.apply(&pods, pod("2"), true).unwrap().workload, expected);
+            assert_eq!(store.delete(&pods, pod("3")).unwrap().workload, expected);
+        }
+        let mut store = Store::new(crate::fuzz::redactor(), Arc::default());
+        let guessed = store.apply(&pods, object("Pod", "pod", "1", ["Job", "backup-29970741"]), true);
+        assert_eq!(guessed.unwrap().workload, "backup");
+    }
 
     #[test]
     fn a_large_prometheus_rule_is_recorded_whole() {

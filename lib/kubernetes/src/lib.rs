@@ -30,7 +30,7 @@ pub use diff::{FieldChange, diff, diff_stored};
 pub use hash::HashKey;
 pub use helm::{HELM_APP_VERSION, HELM_CHART, HELM_CHART_VERSION, helm_values};
 pub use hosts::{Host, hosts};
-pub use object::{Workload, api_group, items, parse_time, text, workload};
+pub use object::{Workload, api_group, controller, items, parse_time, text, workload};
 pub use pod::{DataSource, DataUse, containers, data_sources, expression_holds, pod_template};
 pub use records::{
     Action, AuditedWrite, Event, Inventory, ObjectFilter, ObjectRef, UPLOAD_PATH, Upload, Version,

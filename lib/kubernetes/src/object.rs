@@ -40,11 +40,22 @@ pub struct Workload<'a> {
     pub name: &'a str,
 }
 
+/// The reference to the owner that manages an object.
+pub fn controller(object: &Value) -> Option<&Value> {
+    // Older versions of `kubectl create job --from` do not mark the CronJob as the controller.
+    let owners = items(object, "/metadata/ownerReferences");
+    owners
+        .iter()
+        .find(|owner| owner["controller"] == true)
+        .or_else(|| owners.iter().find(|owner| owner["kind"] == "CronJob"))
+}
+
 /// The workload that an object is or belongs to. It follows from the object alone, so that a node needs no access to owners.
+/// For a pod whose controller may have an owner, it is thus a guess.
 pub fn workload(object: &Value) -> Option<Workload<'_>> {
     let own = Workload { kind: text(object, "/kind"), name: text(object, "/metadata/name") };
-    let controller = items(object, "/metadata/ownerReferences").iter().find(|o| o["controller"] == true);
-    let owner = controller.map(|owner| Workload { kind: text(owner, "/kind"), name: text(owner, "/name") });
+    let owner =
+        controller(object).map(|owner| Workload { kind: text(owner, "/kind"), name: text(owner, "/name") });
     let label = |name: &str| object["metadata"]["labels"][name].as_str();
     match (own.kind, owner) {
         ("Pod", Some(owner @ Workload { kind: "ReplicaSet", name })) => {
@@ -64,7 +75,9 @@ pub fn workload(object: &Value) -> Option<Workload<'_>> {
             let name = own.name.strip_suffix(node).and_then(|name| name.strip_suffix('-'));
             Some(Workload { name: name.unwrap_or(own.name), ..own })
         }
-        ("Pod" | "ReplicaSet" | "Job" | "ControllerRevision", Some(owner)) => Some(owner),
+        ("Pod" | "ReplicaSet" | "ReplicationController" | "Job" | "ControllerRevision", Some(owner)) => {
+            Some(owner)
+        }
         (
             "Pod"
             | "ReplicaSet"
