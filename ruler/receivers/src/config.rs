@@ -35,7 +35,7 @@ pub(crate) struct Item {
 }
 
 /// Validates both sections as Prometheus' Alertmanager does, which includes unique receiver names. It reads no file.
-/// Returns a warning for each field with a broken template.
+/// Returns a warning for each field with a broken template, and for each service that its vendor has retired.
 pub fn check(global: &Global, receivers: &[Receiver]) -> Result<Vec<String>, ConfigError> {
     global.0.walk("global", &mut |_, section| section.check())?;
     let (mut names, mut warnings) = (HashSet::new(), Vec::new());
@@ -48,6 +48,9 @@ pub fn check(global: &Global, receivers: &[Receiver]) -> Result<Vec<String>, Con
         for Item { service, index, config } in receiver.items(global) {
             let path = format!("{path}.{}[{index}]", service.key);
             config.check_inherited().map_err(|reason| ConfigError { path: path.clone(), reason })?;
+            warnings.extend(
+                retirement(service, &config).map(|text| format!("receiver {name:?}: {path}: {text}")),
+            );
             config.walk(&path, &mut |path, section| {
                 let errors = section.templates().filter_map(|(key, text)| Templates::check(key, text).err());
                 warnings.extend(errors.map(|error| {
@@ -58,6 +61,20 @@ pub fn check(global: &Global, receivers: &[Receiver]) -> Result<Vec<String>, Con
         }
     }
     Ok(warnings)
+}
+
+/// What to use instead of a service that ends, since it would page nobody.
+fn retirement(service: &Service, config: &Section) -> Option<&'static str> {
+    let is_opsgenie = |url: url::Url| url.host_str().is_some_and(|host| host.ends_with(".opsgenie.com"));
+    match service.key {
+        "msteams_configs" => {
+            Some("Teams' connectors ended in May 2026; use msteamsv2_configs with a workflow's URL")
+        }
+        "opsgenie_configs" if config.text("api_url").parse().is_ok_and(is_opsgenie) => Some(
+            "Opsgenie ends on 5 April 2027; for Jira Service Management, set api_url to https://api.atlassian.com/jsm/ops/integration/",
+        ),
+        _ => None,
+    }
 }
 
 impl Global {

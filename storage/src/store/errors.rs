@@ -43,6 +43,9 @@ pub fn describe_store_error(error: &Error) -> String {
     if let Some(cause) = cause.filter(|cause| !text.contains(cause)) {
         text = format!("{text}: {cause}");
     }
+    if text.contains("Object Lock") {
+        text += "; a bucket with Object Lock needs checksum_algorithm=sha256 in store.options or --backup-options";
+    }
     let mut parts = text.split("sig=");
     let first = parts.next().unwrap_or_default();
     let rest = parts.flat_map(|part| ["sig=REDACTED", part.trim_start_matches(|c| c != '&' && c != ' ')]);
@@ -57,6 +60,12 @@ mod tests {
     fn sas_signatures_are_redacted() {
         let text = describe_store_error(&generic("POST /c?sv=1&sig=a%2Fb&sp=rw and /c?sig=cd in 1s".into()));
         assert!(text.ends_with("POST /c?sv=1&sig=REDACTED&sp=rw and /c?sig=REDACTED in 1s"), "{text}");
+    }
+
+    #[test]
+    fn the_refusal_of_a_locked_bucket_names_the_option() {
+        let refusal = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters";
+        assert!(describe_store_error(&generic(refusal.into())).contains("checksum_algorithm=sha256"));
     }
 
     #[test]

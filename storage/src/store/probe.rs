@@ -14,7 +14,10 @@ const ABANDONED_MS: i64 = 24 * 3_600_000;
 /// The markers that `sextant backup` and `sextant restore` leave where a process would find too little data.
 const REFUSALS: [(&str, &str); 2] = [
     ("probe/backups", "it holds backups; copy one to an empty bucket or prefix with `sextant restore`"),
-    ("probe/restoring", "a restore into it is incomplete; repeat `sextant restore`"),
+    (
+        "probe/restoring",
+        "a restore or a move into it is incomplete; repeat `sextant restore` or `sextant move`",
+    ),
 ];
 
 /// [`StorageError::Invalid`] if the store is unsuitable, [`StorageError::Unavailable`] if that is not known yet.

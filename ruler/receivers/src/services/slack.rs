@@ -5,7 +5,7 @@ use sextant_alert_templates::Format;
 
 use super::{compact, has_authorization};
 use crate::{
-    config::{HTTP, Schema, Section, schema},
+    config::{HTTP, SECRET, Schema, Section, schema},
     error::{Result, permanent},
     pace::Limit,
     render::{Fields, truncate},
@@ -85,7 +85,10 @@ fn check(config: &Section) -> Result<(), String> {
         "api_url or app_token must be set, or a file for one, or else global.slack_api_url or global.slack_app_token"
     } else if is_bot && has_authorization(config) {
         "at most one of app_token and http_config.authorization may be set"
-    } else if config.flag("update_message") && !is_bot && config.text("api_url") != POST_MESSAGE {
+    } else if config.flag("update_message")
+        && !is_bot
+        && ![POST_MESSAGE, SECRET].contains(&config.text("api_url"))
+    {
         "update_message needs a bot's token: set app_token, or set api_url to Slack's chat.postMessage"
     } else {
         return Ok(());

@@ -14,6 +14,22 @@ fn verdict_lines() -> impl Iterator<Item = &'static str> {
     include_str!("verdicts.txt").lines().filter(|line| !line.starts_with('#'))
 }
 
+fn verdict_texts() -> impl Iterator<Item = String> {
+    verdict_lines().map(|line| match line.starts_with("global") {
+        true => format!("{ROUTE}{line}\nreceivers: [{{name: team}}]"),
+        false => format!("{ROUTE}receivers: [{{name: team, {line}}}]"),
+    })
+}
+
+/// Queriers load that form.
+#[test]
+fn each_valid_configuration_loads_without_its_secrets() {
+    for config in verdict_texts().filter_map(|text| Config::load(&text).ok()) {
+        let shown = serde_yaml_ng::to_string(&config).unwrap();
+        assert_eq!(Config::load(&shown).err(), None, "{shown}");
+    }
+}
+
 /// Whether amtool accepts each text.
 fn amtool(texts: &[String]) -> Vec<bool> {
     let dir = tempfile::tempdir().unwrap();
@@ -46,11 +62,7 @@ fn verdicts_of_the_suite() {
 #[needs(program = "amtool")]
 #[test]
 fn verdicts_match_amtool() {
-    let config = |line: &str| match line.starts_with("global") {
-        true => format!("{ROUTE}{line}\nreceivers: [{{name: team}}]"),
-        false => format!("{ROUTE}receivers: [{{name: team, {line}}}]"),
-    };
-    let texts: Vec<_> = verdict_lines().map(config).collect();
+    let texts: Vec<_> = verdict_texts().collect();
     let verdicts = texts
         .iter()
         .zip(amtool(&texts))
