@@ -52,38 +52,35 @@ const LIST_BYTES: usize = 256;
 /// An entry of [`TimeTable::by_content`], while the map grows.
 const CONTENT_BYTES: usize = 96;
 
-/// Ascending timestamps. Those of a backfill or of irregular series are rarely shared, and would take more memory than the values.
-enum List {
-    /// The change of the interval at each, as varints.
-    Packed(Box<[u8]>),
-    /// A list that others are compared with.
-    Plain(Vec<i64>),
-}
+/// Ascending timestamps, as varints of the change of their interval. Those of a backfill or of irregular series are rarely shared,
+/// and would take more memory than the values.
+struct List(Box<[u8]>);
 
 impl List {
-    fn packed(t: &[i64]) -> Box<[u8]> {
+    fn of(t: &[i64]) -> Self {
         let (mut bytes, mut last, mut step) = (Vec::with_capacity(t.len() + 16), 0i64, 0i64);
         for &time in t {
             let new_step = time.wrapping_sub(std::mem::replace(&mut last, time));
             varint::put_zigzag(&mut bytes, new_step.wrapping_sub(std::mem::replace(&mut step, new_step)));
         }
-        bytes.into()
+        Self(bytes.into())
     }
 
-    /// Adds to `memory` if it unpacks the list.
-    fn plain(&mut self, memory: &mut usize) -> &[i64] {
-        if let Self::Packed(bytes) = self {
-            let (mut rest, mut last, mut step) = (&bytes[..], 0i64, 0i64);
-            let mut times = Vec::with_capacity(bytes.iter().filter(|byte| **byte < 0x80).count());
-            while let Some(change) = varint::get_zigzag(&mut rest) {
-                step = step.wrapping_add(change);
-                last = last.wrapping_add(step);
-                times.push(last);
-            }
-            *memory += size_of_val(&times[..]);
-            *self = Self::Plain(times);
-        }
-        if let Self::Plain(times) = self { times } else { &[] }
+    fn times(&self) -> impl Iterator<Item = i64> {
+        let (mut rest, mut last, mut step) = (&self.0[..], 0i64, 0i64);
+        std::iter::from_fn(move || {
+            step = step.wrapping_add(varint::get_zigzag(&mut rest)?);
+            last = last.wrapping_add(step);
+            Some(last)
+        })
+    }
+
+    /// Returns the offset at which `t` occurs contiguously.
+    fn position(&self, t: &[i64]) -> Option<u32> {
+        let mut times = self.times().enumerate();
+        let (start, first) = times.find(|(_, time)| *time >= t[0])?;
+        let rest = times.map(|(_, time)| time).take(t.len() - 1);
+        (first == t[0] && rest.eq(t[1..].iter().copied())).then_some(start as u32)
     }
 }
 
@@ -117,9 +114,9 @@ impl TimeTable {
     fn add_new(&mut self, key: Option<u64>, t: &[i64]) -> TimeRef {
         let new = self.targets.len() as u32;
         let mut target = key.map_or(new, |key| *self.by_key.entry(key).or_insert(new));
-        if let Some(lists) = self.targets.get_mut(target as usize) {
-            for (pattern, list) in (0..).zip(&mut *lists) {
-                if let Some(start) = position(list.plain(&mut self.memory), t) {
+        if let Some(lists) = self.targets.get(target as usize) {
+            for (pattern, list) in (0..).zip(lists) {
+                if let Some(start) = list.position(t) {
                     return TimeRef { target, pattern, start };
                 }
             }
@@ -128,11 +125,13 @@ impl TimeTable {
         if target == new {
             self.targets.push(Vec::new());
         }
-        let (lists, packed) = (&mut self.targets[target as usize], List::packed(t));
+        let (lists, list) = (&mut self.targets[target as usize], List::of(t));
         // The file is about as large, and its buffer grows by doubling.
-        self.memory += LIST_BYTES + 3 * packed.len();
+        self.memory += LIST_BYTES + 3 * list.0.len();
+        // Several lists of a target become positions.
+        self.memory += if lists.is_empty() { 0 } else { size_of::<i32>() * t.len() };
         self.is_long |= t.len() > WINDOW_TIMES;
-        lists.push(List::Packed(packed));
+        lists.push(list);
         TimeRef { target, pattern: lists.len() as u32 - 1, start: 0 }
     }
 
@@ -144,24 +143,14 @@ impl TimeTable {
     /// Passes on the windows of one target after the other, and returns the series' positions in them.
     pub fn finish<E>(self, mut add: impl FnMut(Vec<Window>) -> Result<(), E>) -> Result<Places, E> {
         let mut patterns = Vec::with_capacity(self.targets.len());
-        for (target, mut lists) in self.targets.into_iter().enumerate() {
-            let lists = Vec::from_iter(lists.iter_mut().map(|list| list.plain(&mut 0)));
+        for (target, lists) in self.targets.into_iter().enumerate() {
+            let lists = Vec::from_iter(lists.iter().map(|list| Vec::from_iter(list.times())));
             let mut union = lists.concat();
             if lists.len() > 1 {
-                union.sort_unstable();
+                union.sort();
                 union.dedup();
             }
-            patterns.push(
-                lists
-                    .iter()
-                    .map(|list| match position(&union, list) {
-                        Some(start) => Pattern::Run(start),
-                        None => Pattern::Some(
-                            list.iter().map(|t| union.binary_search(t).map_or(0, |p| p as i32)).collect(),
-                        ),
-                    })
-                    .collect(),
-            );
+            patterns.push(lists.iter().map(|list| Pattern::of(list, &union)).collect());
             let mut windows = Vec::new();
             split(target as u32, &union, &mut windows);
             add(windows)?;
@@ -173,6 +162,20 @@ impl TimeTable {
 enum Pattern {
     Run(u32),
     Some(Vec<i32>),
+}
+
+impl Pattern {
+    /// `union` has all times of `list`.
+    fn of(list: &[i64], union: &[i64]) -> Self {
+        let start = union.partition_point(|time| *time < list[0]);
+        if union[start + list.len() - 1] == list[list.len() - 1] {
+            return Self::Run(start as u32);
+        }
+        let mut positions = (start as i32..).zip(&union[start..]);
+        Self::Some(
+            list.iter().map(|time| positions.find(|(_, t)| *t == time).map_or(0, |(at, _)| at)).collect(),
+        )
+    }
 }
 
 /// Resolves [`TimeRef`]s.
@@ -195,13 +198,6 @@ impl Places {
             }
         }
     }
-}
-
-/// Returns the offset at which `t` occurs contiguously in `list`.
-fn position(list: &[i64], t: &[i64]) -> Option<u32> {
-    let first = t.first()?;
-    let start = if list.first() == Some(first) { 0 } else { list.binary_search(first).ok()? };
-    (list.get(start..start + t.len())? == t).then_some(start as u32)
 }
 
 fn split(target: u32, t: &[i64], out: &mut Vec<Window>) {
