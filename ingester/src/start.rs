@@ -73,7 +73,7 @@ pub const KEYS: &[Key] = &[
         "ingester.drop_grace",
         Kind::Duration,
         "5m",
-        "How long flushed data stays in memory for queries that started earlier. Large amounts of log lines stay at most ten seconds.",
+        "How long flushed data stays in memory for queries that started earlier. Large amounts of log lines stay at most ten seconds, and what precedes a later flush one.",
     ),
     Key::new(
         USAGE_INTERVAL,

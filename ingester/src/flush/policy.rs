@@ -133,6 +133,16 @@ impl Flusher {
         let candidate = shard.head().checkpoint_candidate().and_then(|g| g.end());
         let may_drop = |g: &Generation| g.end() != candidate || candidate <= Some(shard.checkpointed());
         let mut dropped = shard.head().drop_released(self.config.drop_grace.min(most), may_drop);
+        // A backfill flushes many times within the grace.
+        let released =
+            Vec::from_iter(shard.head().sealed().iter().filter(|g| g.released().is_some()).cloned());
+        let is_flushed_again = |g: &Generation| {
+            let later = || released.iter().filter(|later| later.end() > g.end());
+            g.partitions()
+                .iter()
+                .all(|p| later().any(|later| later.partitions().iter().any(|q| q.key == p.key)))
+        };
+        dropped += shard.head().drop_released(FULL_GRACE, |g| may_drop(g) && is_flushed_again(g));
         if is_overtaken {
             dropped += shard.head().drop_released(OVERTAKEN_GRACE, |g| may_drop(g) && g.log_memory() > 0);
         }

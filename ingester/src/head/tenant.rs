@@ -490,7 +490,7 @@ impl Rows {
         let starts = &mut self.starts[self.starts_of[i] as usize];
         let before = starts.memory();
         starts.set(t, start);
-        self.memory += starts.memory().saturating_sub(before);
+        self.memory = (self.memory + starts.memory()).saturating_sub(before);
     }
 
     /// Whether a series may already have float samples.
