@@ -16,6 +16,11 @@ use crate::{
 /// Above this, a series that is in two heads counts twice.
 const LISTED_SERIES_MAX: u64 = 1_000_000;
 
+/// The rate of growth is that of the blocks in this time before their newest row, if they cover the shortest.
+const GROWTH_WINDOW_MS: i64 = 7 * DAY_MS;
+const GROWTH_WINDOW_MS_MIN: i64 = 3_600_000;
+const DAY_MS: i64 = 86_400_000;
+
 /// A tenant's rows of one signal. Each is counted either as stored or as unflushed.
 #[derive(Clone, Debug)]
 pub struct SignalUsage {
@@ -23,6 +28,8 @@ pub struct SignalUsage {
     pub blocks: u64,
     pub stored_bytes: u64,
     pub stored_rows: u64,
+    /// What a day of rows takes in blocks. `None` if there are too few.
+    pub bytes_per_day: Option<u64>,
     pub unflushed: HeadUsage,
     /// Of all rows, in Unix milliseconds.
     pub oldest: Option<i64>,
@@ -48,6 +55,10 @@ impl SignalUsage {
             blocks: manifest.blocks.len() as u64,
             stored_bytes: blocks().map(BlockMeta::bytes).sum(),
             stored_rows: blocks().map(|block| block.samples).sum(),
+            bytes_per_day: bytes_per_day(
+                &Vec::from_iter(with_rows().map(|b| (b.min_t, b.max_t, b.bytes()))),
+                sextant_model::clock::now_ms(),
+            ),
             oldest: with_rows().map(|block| block.min_t).chain(unflushed.min_t).min(),
             newest: with_rows().map(|block| block.max_t).chain(unflushed.max_t).max(),
             unflushed,
@@ -62,6 +73,20 @@ impl SignalUsage {
     pub fn active_series(&self) -> Option<u64> {
         matches!(self.signal, Signal::Metrics | Signal::Logs).then_some(self.unflushed.series)
     }
+}
+
+/// Each block has its first and last time, and its bytes. One that begins before the window counts in part.
+fn bytes_per_day(blocks: &[(i64, i64, u64)], now: i64) -> Option<u64> {
+    // The newest rows wait in a head, unless the signal has stopped.
+    let end = blocks.iter().map(|block| block.1).max()?.clamp(now - DAY_MS, now);
+    let start = blocks.iter().map(|block| block.0).min()?.max(end.saturating_sub(GROWTH_WINDOW_MS));
+    let within = |&(first, last, bytes): &(i64, i64, u64)| {
+        let overlap = (last.min(end) as f64 - first.max(start) as f64 + 1.0).max(0.0);
+        bytes as f64 * overlap / (last as f64 - first as f64 + 1.0)
+    };
+    let length = end.saturating_sub(start);
+    (length >= GROWTH_WINDOW_MS_MIN)
+        .then(|| (blocks.iter().map(within).sum::<f64>() * DAY_MS as f64 / length as f64) as u64)
 }
 
 /// The usage of each signal that the tenant has data of. `manifests` is the handle for metrics.
@@ -184,4 +209,20 @@ pub async fn distinct_series(
         }
     }
     Ok(ids.len() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn growth_is_that_of_the_last_week_of_blocks() {
+        let day = |n: i64| n * DAY_MS;
+        assert_eq!(bytes_per_day(&[(0, 60_000, 1000)], day(1)), None);
+        assert_eq!(bytes_per_day(&[(0, day(1) / 4, 1000)], day(1)), Some(4000));
+        assert_eq!(bytes_per_day(&[(0, day(1), 1000)], day(10)), Some(0));
+        // The old block has one of its ten days in the week.
+        let week = bytes_per_day(&[(0, day(10), 1_000_000), (day(10), day(16), 600_000)], day(16)).unwrap();
+        assert!(week.abs_diff(100_000) <= 1, "{week}");
+    }
 }

@@ -377,5 +377,8 @@ test('right-sizing compares requests with the busiest pod, and ignores a short p
   });
   await server.pushMetrics(series);
   await page.goto(server.at('/ui/dashboards/builtin-right-sizing', { 'var-cluster': 'sizing' }));
-  await expect(page.locator('td.number')).toHaveText(['2', '0.5', '1.5', '500 MiB', '230 MiB', '270 MiB']);
+  await expect(page.locator('td.number')).toHaveText([
+    ...['2', '0.5', '1.5', '2', '3', /^[45](\.\d+)? ?h/],
+    ...['500 MiB', '230 MiB', '270 MiB', '2', '540 MiB', /^[45](\.\d+)? ?h/],
+  ]);
 });

@@ -117,3 +117,35 @@ test('a team sees its own volume, unused metrics and previews', async ({ page, s
   await eventually(page, main, /shop in eumetrics.*shop_orders1Unused.*would expire now.*only your scope/);
   await expect(main).not.toContainText('vault');
 });
+
+test('totals by team, the stored bytes, and the size at full retention', async ({ page, start }) => {
+  const server = await start({
+    flags: ['--ingester.usage-interval=1s', '--limits-file={dir}/limits'],
+    files: { limits: 'defaults: {log_retention: 10d}' },
+  });
+  const now = Date.now();
+  await server.pushMetrics(
+    ['shop', 'cart'].map((namespace) => gauge('sextant:namespace_team:info', { ...SHOP, namespace, team: MARKUP })),
+  );
+  for (const namespace of ['shop', 'cart', 'other']) {
+    await server.pushLogs({ ...SHOP, namespace }, [
+      [now - 6 * 3_600_000, 'a'.repeat(100_000)],
+      [now, 'b'.repeat(100_000)],
+    ]);
+  }
+  await fetch(`${server.url}/api/v1/admin/flush`, { method: 'POST' });
+  const usage = (await (await fetch(`${server.url}/api/v1/usage`)).json()) as {
+    data: { signals: { signal: string; storedBytes: number; storedBytesPerDay: number }[] }[];
+  };
+  const logs = usage.data[0]?.signals.find(({ signal }) => signal === 'logs');
+  expect(logs?.storedBytes).toBeLessThan(60_000);
+  expect((logs?.storedBytesPerDay ?? 0) / (logs?.storedBytes ?? 1)).toBeCloseTo(4, 1);
+
+  await page.goto(server.at('/ui/volume'));
+  const teams = page.getByRole('region', { name: 'Teams' });
+  await eventually(page, teams, /No team.*3\d(\.\d+)?%/);
+  await expect(teams.getByRole('row').nth(1)).toContainText(MARKUP);
+  await expect(teams.getByRole('row').nth(1)).toContainText(/6\d(\.\d+)?%/);
+  const storage = page.getByRole('region', { name: 'Storage' });
+  await expect(storage.getByRole('row', { name: /^logs/ })).toContainText(/KiB.*KiB10d.*[KM]iB/);
+});

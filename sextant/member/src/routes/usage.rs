@@ -98,7 +98,9 @@ impl Usage {
         let shards = self.overview.shards.client();
         let signals = tenant_usage(&*shards, &self.overview.statistics.manifests(&tenant), &tenant).await;
         let (mut entry, mut items) = (json!({"tenant": tenant.as_str()}), Vec::new());
-        entry["signals"] = signals.iter().flatten().map(signal_json).collect();
+        let retention = |signal| limits.resolved_retention(&self.limits.naming(&tenant), signal).longest_ms();
+        entry["signals"] =
+            signals.iter().flatten().map(|used| signal_json(used, retention(used.signal))).collect();
         let stored = signals.iter().flatten().flat_map(signal_items).collect();
         let recent = match signals {
             Ok(signals) => self.recent(&tenant, &signals, &limits).await,
@@ -161,11 +163,13 @@ fn signal_items(used: &SignalUsage) -> [Item; 3] {
     ]
 }
 
-/// A row of the SQL table `usage`.
-fn signal_json(used: &SignalUsage) -> Value {
+/// A row of the SQL table `usage`, with what says how it will grow.
+fn signal_json(used: &SignalUsage, retention_ms: Option<i64>) -> Value {
     json!({
         "signal": used.signal.name(),
         "storedBytes": used.stored_bytes,
+        "storedBytesPerDay": used.bytes_per_day,
+        "retentionMs": retention_ms,
         "blocks": used.blocks,
         "storedRows": used.stored_rows,
         "unflushedBytes": used.unflushed.bytes,

@@ -72,7 +72,7 @@ export function Gaps({ rulerError, managerError }: Active) {
     return <Notice tone="warning">Pending alerts are missing: {rulerError.message}</Notice>;
   if (!managerError) return null;
   const reason = isAbsent(managerError)
-    ? 'this process does not run the ruler. Let your proxy send /alertmanager to one that does.'
+    ? 'this process does not serve the Alertmanager. Use a querier without querier.read_only.'
     : managerError.message;
   return <Notice tone="warning">Silences and posted alerts are missing: {reason}</Notice>;
 }

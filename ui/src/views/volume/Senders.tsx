@@ -109,7 +109,7 @@ export function Senders() {
       </Panel>
       <div className="columns-2">
         <QueryChart
-          title="Stored bytes"
+          title="Received bytes, before compression"
           unit="binBps"
           queries={[{ query: rate('bytes', 'namespace, signal') }]}
         />
