@@ -207,6 +207,8 @@ fn an_exporter_covers_nothing_until_it_has_served_its_series() {
 #[test]
 fn a_components_monitor_covers_nothing_until_it_has_answered() {
     let cluster = ClusterDouble::start();
+    add_node(&cluster, cluster.port);
+    cluster.content.lock().metrics = "coredns_build_info 1\n".to_owned();
     let metadata = "metadata: {namespace: kube-system, labels: {k8s-app: kube-dns}}";
     add(&cluster, "services", "kube-dns", metadata);
     add(
@@ -225,9 +227,9 @@ fn a_components_monitor_covers_nothing_until_it_has_answered() {
     monitor("https");
     let _agents = start(&cluster, &["--agent.state.enabled=false", "--agent.scrape.components=coredns"]);
     expect(&cluster, "up", &["job"], &["coredns", "kube-dns"]);
-    expect(&cluster, "a", &["job"], &["coredns"]);
+    expect(&cluster, "coredns_build_info", &["job"], &["coredns"]);
     monitor("http");
-    expect(&cluster, "a", &["job"], &["kube-dns"]);
+    expect(&cluster, "coredns_build_info", &["job"], &["kube-dns"]);
 }
 
 #[test]

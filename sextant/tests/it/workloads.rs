@@ -211,7 +211,7 @@ fn environments_are_services_of_their_own_and_percentiles_agree() {
         let (listed, calls) =
             (rows(&sextant, ""), data(&sextant, "/api/v1/calls?around=//mail")["calls"].take());
         let is_counted = listed.len() == 2
-            && listed.iter().all(|row| row["requests"]["p95"].is_number())
+            && listed.iter().all(|row| row["requests"]["p95"].is_number() && row["health"] != "unknown")
             && calls[0]["p95"].is_number();
         if is_counted { Ok((listed, calls)) } else { Err(format!("{listed:?} {calls}")) }
     });
