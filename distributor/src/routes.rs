@@ -46,26 +46,17 @@ use crate::{
     reject_options,
 };
 
-/// Adds the routes and listeners of all write protocols.
+/// Adds the routes of all write protocols, and with `listens` their listeners.
 pub async fn mount(
     process: &mut Process,
     distributor: &Arc<Distributor>,
     options: OtlpOptions,
     history: TableSource,
+    listens: bool,
 ) -> Result<()> {
     let otlp = Otlp { distributor: distributor.clone(), options: Arc::new(options) };
-    for (key, name) in [("otlp.grpc.listen", "OTLP over gRPC"), ("jaeger.grpc.listen", "Jaeger over gRPC")] {
-        if let Some(bound) = process.bind(key, name)? {
-            process.serve_grpc(bound, otlp::grpc_services(&otlp, process.tenant_resolver()));
-        }
-    }
-    for (key, name) in [
-        ("otlp.http.listen", "OTLP over HTTP"),
-        ("jaeger.http.listen", "Jaeger over HTTP"),
-        ("zipkin.listen", "Zipkin"),
-    ] {
-        let bound = process.bind(key, name)?;
-        process.http_listeners.extend(bound);
+    if listens {
+        listen(process, &otlp).await?;
     }
 
     let bounded = from_fn_with_state((distributor.clone(), Start::Coalesced), bounded);
@@ -84,7 +75,24 @@ pub async fn mount(
     let profile_rpcs = profiles::rpc_routes(distributor, process.tenant_resolver());
     process.routes.root.push(profile_rpcs);
     process.routes.root.push(at_root(kubernetes::routes(distributor.clone(), history)));
-    syslog::start(process, distributor.clone()).await
+    Ok(())
+}
+
+async fn listen(process: &mut Process, otlp: &Otlp) -> Result<()> {
+    for (key, name) in [("otlp.grpc.listen", "OTLP over gRPC"), ("jaeger.grpc.listen", "Jaeger over gRPC")] {
+        if let Some(bound) = process.bind(key, name)? {
+            process.serve_grpc(bound, otlp::grpc_services(otlp, process.tenant_resolver()));
+        }
+    }
+    for (key, name) in [
+        ("otlp.http.listen", "OTLP over HTTP"),
+        ("jaeger.http.listen", "Jaeger over HTTP"),
+        ("zipkin.listen", "Zipkin"),
+    ] {
+        let bound = process.bind(key, name)?;
+        process.http_listeners.extend(bound);
+    }
+    syslog::start(process, otlp.distributor.clone()).await
 }
 
 /// Whether a route's small requests may wait for others.

@@ -78,7 +78,7 @@ pub const KEYS: &[Key] = &[
     ),
 ];
 
-/// Creates the distributor and adds its routes and listeners to `process`. It reads blocks only to compare listed Kubernetes
+/// Creates the distributor and adds its routes to `process`, and with `listens` also its listeners. It reads blocks only to compare listed Kubernetes
 /// objects with their history, to complete late parts of Zipkin spans, and to find the gaps of HA pairs.
 #[compile_once]
 pub async fn start(
@@ -86,6 +86,7 @@ pub async fn start(
     shards: Arc<dyn ShardClient>,
     manifests: Arc<Manifests>,
     elections: Store,
+    listens: bool,
 ) -> Result<Arc<Distributor>> {
     let history =
         TableSource { manifests, shards: shards.clone(), cache: BlockCache::new(HISTORY_CACHE_BYTES) };
@@ -114,6 +115,6 @@ pub async fn start(
             () = own.expire_identities_forever() => {}
         }
     });
-    routes::mount(process, &distributor, otlp, history).await?;
+    routes::mount(process, &distributor, otlp, history, listens).await?;
     Ok(distributor)
 }

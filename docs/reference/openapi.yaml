@@ -2455,6 +2455,25 @@ paths:
       responses:
         '200': {$ref: '#/components/responses/Json'}
         default: {$ref: '#/components/responses/Error'}
+  /api/v1/admin/move:
+    get:
+      x-permission: admin for all tenants
+      tags: [Admin]
+      summary: The single process' store, and the one to which its data has moved
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      x-permission: admin for all tenants
+      tags: [Admin]
+      summary: A step of `sextant move`
+      parameters:
+        - {name: step, in: query, required: true, description: '`begin` refuses the steps of other ids, `pause` refuses writes for 90 seconds, and `finish` makes that last', schema: {type: string, enum: [begin, flush, pause, resume, finish, cancel]}, example: cancel}
+        - {name: id, in: query, description: Names the command; required except for `cancel`, schema: {type: string}}
+        - {name: to, in: query, description: The URL of the new store; required for `finish`, schema: {type: string}}
+      responses:
+        '200': {$ref: '#/components/responses/Json'}
+        default: {$ref: '#/components/responses/Error'}
   /api/v1/admin/shards:
     get:
       x-permission: admin for all tenants

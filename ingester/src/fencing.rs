@@ -220,7 +220,8 @@ impl Flusher {
                 return Some(format!(
                     "shard {} is fenced: it has flushed {key} up to position {end}, but the bucket covers only {covered}. \
                      The bucket is the wrong one or an older copy. Correct --object-store or start with an empty data \
-                     directory; to continue on this bucket without the missing blocks, start once with \
+                     directory. To take the data to a new bucket, go back to the old store and run `sextant move`. \
+                     To continue on this bucket without the missing blocks, start once with \
                      --ingester.adopt-bucket",
                     shard.id.0
                 ));

@@ -71,6 +71,7 @@ impl Ingester {
             true => ShardError::Unavailable(reason).into(),
             false => refused(shard, ProposeError::NotLeader { leader: shard.group.leader() }),
         })?;
+        self.check_staying().map_err(ShardError::Unavailable)?;
         self.flusher.own_bucket().await.map_err(ShardError::Unavailable)?;
         shard.check_fence().map_err(|e| ShardError::Unavailable(e.to_string()))?;
         self.flusher.start_run(shard).await.map_err(|e| refused(shard, e))
@@ -114,6 +115,7 @@ impl Ingester {
         add(&self.metrics.batch_bytes, batch.len() as u64);
         let applied = shard.group.propose(payload.clone()).await.map_err(|e| refused(&shard, e))?;
         self.flusher.applied(&shard, &key, admitted);
+        self.check_staying().map_err(ShardError::Unavailable)?;
         match applied {
             Applied::Written(outcome) => Ok(outcome?),
             other => Err(unexpected(&other)),

@@ -26,7 +26,7 @@ use tokio::{
 };
 
 use crate::{
-    FlushError, IngesterConfig, IngesterMetrics, OpenError, ShardStateMachine,
+    FlushError, IngesterConfig, IngesterMetrics, Move, OpenError, ShardStateMachine,
     flush::Flusher,
     growth,
     head::Head,
@@ -52,6 +52,8 @@ pub struct Ingester {
     /// Only a single process uses these; a cluster has its layout in the metadata.
     pub(crate) layout: RwLock<Layout>,
     pub(crate) changing_layout: tokio::sync::Mutex<()>,
+    /// Only a single process sets it.
+    pub moving: std::sync::OnceLock<Move>,
     node: NodeId,
     /// Flush tasks by shard.
     tasks: Mutex<Vec<(ShardId, JoinHandle<()>)>>,
@@ -185,7 +187,7 @@ impl Ingester {
             forward: Default::default(),
         });
         let layout = RwLock::new(Layout::of_single_process(shards));
-        let (changing_layout, tasks, owner_task) = Default::default();
+        let (changing_layout, moving, tasks, owner_task) = Default::default();
         Ok(Arc::new(Self {
             log,
             flusher,
@@ -193,6 +195,7 @@ impl Ingester {
             memory_max,
             layout,
             changing_layout,
+            moving,
             node,
             tasks,
             owner_task,
@@ -318,10 +321,15 @@ impl Ingester {
     }
 
     /// The shards that reject every write with `Unavailable`, and why: they are new and wait for the object store, they
-    /// are fenced, their Raft group has stopped, or the WAL's disk is full. Excludes shards that are only over a memory
+    /// are fenced, their Raft group has stopped, their data moves, or the WAL's disk is full. Excludes shards that are only over a memory
     /// or WAL limit, which accept writes again after their next flush.
     pub fn refusing(&self) -> Vec<(ShardId, String)> {
-        self.hindered(self.log.refuses())
+        self.hindered(self.log.refuses().or_else(|| self.check_staying().err()))
+    }
+
+    /// Fails with the reason if the data moves to another store, or has moved.
+    pub fn check_staying(&self) -> Result<(), String> {
+        self.moving.get().map_or(Ok(()), Move::check)
     }
 
     /// The same without those that only a full disk holds up, since they still answer queries.

@@ -17,6 +17,12 @@ use crate::{diagnosis, routes};
 /// The querier's configuration keys.
 pub const KEYS: &[Key] = &[
     Key::new(
+        "querier.read_only",
+        Kind::Bool,
+        "false",
+        "Whether the queriers of a cluster leave the write protocols to distributors, and the Alertmanager's API to rulers. They then serve the ruler API only with `http.admin_api`.",
+    ),
+    Key::new(
         "querier.distribute_samples",
         Kind::Integer,
         "10000000",

@@ -7,6 +7,7 @@
 //! state replaces nothing. With one, it loads only if a recovery has set it back behind the copy, so nothing deleted comes back.
 
 mod format;
+mod handover;
 #[cfg(test)]
 mod tests;
 
@@ -103,12 +104,11 @@ fn prefixes(tenant: &TenantId) -> Vec<String> {
         .collect()
 }
 
+fn entry((key, value): (&str, &Bytes)) -> Entry {
+    Entry { key: key.to_owned().into(), value: Some(value.clone()), revision: 0 }
+}
+
 fn entries(table: &Table, tenant: &TenantId) -> Entries {
-    let entry = |(key, value): (&str, &Bytes)| Entry {
-        key: key.to_owned().into(),
-        value: Some(value.clone()),
-        revision: 0,
-    };
     prefixes(tenant).iter().flat_map(|prefix| table.scan(prefix)).map(entry).collect()
 }
 
@@ -218,8 +218,15 @@ impl Backup {
             let table = self.store.view();
             table.resets() > 0 || table.scan(MARKERS).next().is_none()
         };
-        if is_new && matches!(timeout(LIST_WAIT, self.list()).await, Ok(Ok(copies)) if !copies.is_empty()) {
+        if !is_new {
+            return;
+        }
+        let Ok(Ok(copies)) = timeout(LIST_WAIT, self.list()).await else { return };
+        if !copies.is_empty() {
             let _ = timeout(LOAD_WAIT, Box::pin(self.sync(None))).await;
+        }
+        if let Ok(Err(error)) = timeout(LOAD_WAIT, Box::pin(self.take_over())).await {
+            tracing::warn!(%error, "cannot load the alerts from before the move, so they are notified again");
         }
     }
 

@@ -4,6 +4,7 @@
 
 mod activity;
 mod agents;
+mod alertmanager_api;
 mod backup;
 mod bucket;
 mod builtin;
@@ -13,7 +14,6 @@ mod context;
 mod exporters;
 mod history;
 mod kubernetes;
-mod listing;
 mod metrics;
 mod namespaces;
 mod owners;
@@ -23,12 +23,12 @@ mod start;
 mod usage;
 
 pub use agents::{SILENCES_PREFIX, SilentUp, follow_silent_targets};
+pub use alertmanager_api::alertmanager_api;
 pub use backup::{Backup, BackupError, fuzz_backup, rule_texts};
 pub use history::RowSink;
-pub use listing::alert_listing;
 pub use metrics::describe_metrics;
 pub use namespaces::follow_namespaces;
-pub use sextant_alertmanager::judge_team_config;
+pub use sextant_alertmanager::{Api as AlertmanagerApi, judge_team_config};
 pub use sextant_rule_scheduler::Trouble;
 pub use sextant_rule_scheduler::serve_ruler_apis;
 pub use sextant_rule_scheduler::{ServiceDiscovery, Targets, api_catalog, check_prometheus_file};

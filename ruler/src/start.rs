@@ -163,6 +163,11 @@ impl Ruler {
             .collect()
     }
 
+    /// Fails if any rule file is missing or invalid.
+    pub async fn check(&self) -> Result<(), String> {
+        self.scheduler.check().await
+    }
+
     /// Adds the current values to `metrics`, for the tenants in `only` if it is given.
     pub fn collect_metrics(&self, metrics: &mut Metrics, only: Option<&[TenantId]>) {
         self.scheduler.collect_metrics(metrics, only);

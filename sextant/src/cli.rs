@@ -22,6 +22,7 @@ use sextant_member::Role;
 use tempfile::TempDir;
 
 use crate::{
+    check,
     config::{self, KEYS, limit_hint, reference_markdown},
     demo, metrics_reference,
 };
@@ -45,6 +46,10 @@ pub enum Invocation {
     Operate(Operation),
     /// Run this command, which is `backup` or `restore`.
     Backup(String, clap::ArgMatches, Box<Config>),
+    /// Move a single process' data to a bucket.
+    Move(clap::ArgMatches, Box<Config>),
+    /// Load all that a start would, and exit.
+    Check(clap::ArgMatches, Box<Config>),
     /// Print DuckDB views of this tenant's blocks.
     Views(String, Box<Config>),
     /// Read a password from standard input and print its hash.
@@ -83,7 +88,10 @@ pub fn version() -> &'static str {
 }
 
 fn command() -> Command {
-    let command = Command::new("sextant").version(sextant_agent::cli::VERSION).about(ABOUT);
+    let command = Command::new("sextant")
+        .version(sextant_agent::cli::VERSION)
+        .about(ABOUT)
+        .help_template("{about}\n{usage-heading} {usage}\n\n{all-args}{after-help}");
     let mut command = with_common_settings(with_settings(command, &KEYS), &KEYS, common::of_role(Role::All));
     let demo =
         Command::new(DEMO).about("Explore a simulated shop and its incidents, in a temporary directory");
@@ -102,6 +110,8 @@ fn command() -> Command {
     for backup in operate::backup::commands() {
         command = command.subcommand(with_common_settings(backup, &KEYS, common::OF_VIEWS));
     }
+    command = command.subcommand(with_common_settings(operate::moving::command(), &KEYS, common::OF_VIEWS));
+    command = command.subcommand(with_common_settings(check::command(), &KEYS, common::of_role(Role::All)));
     command = command.subcommand(with_common_settings(views::command(), &KEYS, common::OF_VIEWS));
     let reference = |name, about| Command::new(name).about(about).hide(true);
     command
@@ -186,6 +196,12 @@ pub fn parse(
     }
     if let Some(name @ (operate::backup::BACKUP | operate::backup::RESTORE)) = role {
         return Ok(Invocation::Backup(name.to_owned(), inner.clone(), Box::new(config)));
+    }
+    if role == Some(operate::moving::NAME) {
+        return Ok(Invocation::Move(inner.clone(), Box::new(config)));
+    }
+    if role == Some(check::NAME) {
+        return Ok(Invocation::Check(inner.clone(), Box::new(config)));
     }
     if role == Some(views::NAME) {
         return Ok(Invocation::Views(inner.get_one("tenant").cloned().unwrap_or_default(), Box::new(config)));

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use sextant_http::{Front, Layers, Middleware};
 use sextant_member::{
     Overview, Role, memory,
-    routes::{operations, session, sso},
+    routes::{moving, operations, session, sso},
 };
 use sextant_process::{Process, Routes};
 use sextant_querier_api::{http::ServesRulerApi, narrowing};
@@ -39,12 +39,15 @@ pub fn serve(
     sso::mount(process, overview, role);
     let front = Front::new(&process.config)?;
     let Routes { root, prometheus, loki } = mem::take(&mut process.routes);
-    let routes = front.join(root, prometheus, loki);
+    let routes = moving::guard(&overview.shards, front.join(root, prometheus, loki));
     let inner = routes.clone().layer(DefaultBodyLimit::max(process.body_max()));
     let (is_open, for_tools) = (process.authenticator.is_open_to_all(), inner.clone().merge(for_tools));
     let mcp = sextant_mcp::routes_of(&process.config, is_open, process.body_max(), for_tools, line_pattern);
     let router = sextant_distributor::with_probes(routes.merge(mcp), roles.distributor.clone());
-    let layers = layers(process, ServesRulerApi(roles.ruler.is_some() || overview.admin_api));
+    let layers = layers(
+        process,
+        ServesRulerApi(role.rules() || overview.admin_api || role.serves_all(&process.config)),
+    );
     let listeners = Vec::from_iter(mem::take(&mut process.http_listeners).into_iter().map(|bound| {
         (Listener::new(bound.socket, process.tls.clone(), Protocol::Http), process.until_shutdown().boxed())
     }));

@@ -3,6 +3,7 @@
 mod agent;
 mod allocator;
 mod audit;
+mod check;
 mod cli;
 mod config;
 mod demo;
@@ -25,7 +26,7 @@ use sextant_commands::{operate, password_hash_line, views};
 use sextant_config::Config;
 use sextant_member::{Role, store};
 
-use crate::cli::Invocation;
+use crate::{cli::Invocation, server::Purpose};
 
 fn main() -> ExitCode {
     allocator::set_up();
@@ -47,6 +48,12 @@ fn main() -> ExitCode {
             store_options(&config)
                 .and_then(|options| operate::backup::run(&name, &matches, &config, options)),
         ),
+        Invocation::Move(matches, config) => print(store_options(&config).and_then(|options| {
+            let recorded =
+                sextant_ingester::recorded_move(config.text("data_dir").as_ref()).unwrap_or_default();
+            operate::moving::run(&matches, &config, &options, recorded.map(|(_, to)| to))
+        })),
+        Invocation::Check(matches, config) => print(check::run(&matches, *config).map_err(with_causes)),
         Invocation::Views(tenant, config) => {
             print(store_options(&config).and_then(|options| views::run(&tenant, &config, &options)))
         }
@@ -54,8 +61,8 @@ fn main() -> ExitCode {
         Invocation::Rules(matches) => sextant_rule_tools::run(&matches),
         Invocation::Import(matches) => sextant_import::run(&matches),
         Invocation::Migrate(matches, config) => sextant_migrate::run(&matches, &config),
-        Invocation::Run(role, config) => serve(role, *config, false),
-        Invocation::Demo(config, _directory) => serve(Role::All, *config, true),
+        Invocation::Run(role, config) => serve(role, *config, Purpose::Serve),
+        Invocation::Demo(config, _directory) => serve(Role::All, *config, Purpose::Demo),
     }
 }
 
@@ -74,17 +81,21 @@ fn print(result: anyhow::Result<String>) -> ExitCode {
     }
 }
 
-fn serve(role: Role, config: Config, is_demo: bool) -> ExitCode {
+fn serve(role: Role, config: Config, purpose: Purpose) -> ExitCode {
     if let Err(e) = sextant_config::logging::init(&config) {
         eprintln!("sextant: {e}");
         return ExitCode::from(2);
     }
-    match server::run_blocking(role, config, is_demo) {
+    match server::run_blocking(role, config, purpose) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
-            // Many errors already quote their cause, which `{e:#}` would repeat.
-            eprintln!("sextant: {}", sextant_model::with_causes(&e.to_string(), &*e));
+            eprintln!("sextant: {}", with_causes(e));
             ExitCode::FAILURE
         }
     }
+}
+
+/// Many errors of a start already quote their cause, which `{e:#}` would repeat.
+fn with_causes(error: anyhow::Error) -> anyhow::Error {
+    anyhow::Error::msg(sextant_model::with_causes(&error.to_string(), &*error))
 }

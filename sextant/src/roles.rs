@@ -57,4 +57,11 @@ impl OtherRoles for Roles {
         }
         Ok(())
     }
+
+    async fn hand_over_alerts(&self) -> Result<()> {
+        if let Some(backup) = &self.backup {
+            backup.hand_over().await?;
+        }
+        Ok(())
+    }
 }

@@ -151,11 +151,15 @@ pub fn follow_silent_targets(process: &mut Process, shards: &Shards, querier: Qu
     });
 }
 
-/// What MCP's tools need of the Alertmanager in a process without a ruler.
-pub fn alert_listing(process: &mut Process, store: Store, querier: Querier) -> Result<axum::Router> {
+/// The Alertmanager's routes in a process without a ruler.
+pub fn alertmanager_api(
+    process: &mut Process,
+    store: Store,
+    querier: Querier,
+) -> Result<sextant_ruler::AlertmanagerApi> {
     let reader_of = signal_readers(querier.clone(), diagnosis_sources(&process.config)?);
     let history_of = Arc::new(move |tenants| querier.history_reader(tenants));
-    sextant_ruler::alert_listing(process, store, history_of, reader_of)
+    sextant_ruler::alertmanager_api(process, store, history_of, reader_of)
 }
 
 /// Starts the ruler. `http` is the address of the process's HTTP listener.

@@ -39,8 +39,17 @@ use crate::{cli, http, roles::Roles, targets::AgentTargets, workers};
 /// trace ids of about 50 million spans.
 const GENERATOR_CACHE_BYTES: usize = 24 << 20;
 
+/// What a process is started for.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Purpose {
+    Serve,
+    Demo,
+    /// It ends once all roles have loaded their settings.
+    Check,
+}
+
 /// Runs the process until it is told to stop.
-pub fn run_blocking(role: Role, config: Config, is_demo: bool) -> Result<()> {
+pub fn run_blocking(role: Role, config: Config, purpose: Purpose) -> Result<()> {
     let budget = Budget::install(role, config.bytes("memory_limit"))?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if let Some(workers) = budget.workers {
@@ -53,13 +62,13 @@ pub fn run_blocking(role: Role, config: Config, is_demo: bool) -> Result<()> {
         .max_blocking_threads(budget.blocking_threads)
         .build()?;
     let timeout = config.duration("shutdown_timeout");
-    let result = runtime.block_on(run(role, config, budget, is_demo));
+    let result = runtime.block_on(run(role, config, budget, purpose));
     runtime.shutdown_timeout(timeout.min(Duration::from_secs(5)));
     result
 }
 
-async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Result<()> {
-    let started = SystemTime::now();
+async fn run(role: Role, config: Config, budget: Budget, purpose: Purpose) -> Result<()> {
+    let (started, is_demo) = (SystemTime::now(), purpose == Purpose::Demo);
     let dir = PathBuf::from(config.text("data_dir"));
     create_private_dir(&dir).with_context(|| format!("data_dir {}", dir.display()))?;
     // First, so that no port opens if a certificate or the credentials file is invalid.
@@ -107,12 +116,14 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
     crate::audit::start(&process, shards.client(), member);
 
     let (mut distributor, mut agent, mut querier, mut cache) = (None, None, None, None);
-    if role.distributes() {
+    let serves_all = role.serves_all(&process.config);
+    if role.distributes() || serves_all {
         let started = sextant_distributor::start(
             &mut process,
             shards.client(),
             manifests.clone(),
             shards.kv(HA_PREFIX),
+            role.distributes(),
         );
         let started = distributor.insert(started.await?).clone();
         let follower = started.clone();
@@ -189,10 +200,15 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
             .await?,
         );
     } else if let Some(querier) = querier.clone().filter(|_| role.queries()) {
-        for_tools = crate::ruler::alert_listing(&mut process, alerting.clone(), querier)?;
+        let alertmanager = crate::ruler::alertmanager_api(&mut process, alerting.clone(), querier)?;
+        if serves_all {
+            process.routes.root.push(alertmanager.root);
+            process.routes.prometheus.push(alertmanager.uploads);
+        } else {
+            for_tools = alertmanager.root;
+        }
         sextant_ruler::serve_reads(&mut process, alerting.clone());
-        // Grafana edits rules at the address that it queries.
-        if process.config.flag("http.admin_api") {
+        if serves_all || process.config.flag("http.admin_api") {
             sextant_ruler::serve_ruler_apis(&mut process, alerting.clone());
         }
     }
@@ -275,6 +291,9 @@ async fn run(role: Role, config: Config, budget: Budget, is_demo: bool) -> Resul
         usage::mount(&mut process, &overview, alerting, crate::ruler::usage);
     }
     let routes = http::serve(&mut process, role, &overview, &roles, for_tools)?;
+    if let Some(ruler) = roles.ruler.as_ref().filter(|_| purpose == Purpose::Check) {
+        return ruler.check().await.map_err(anyhow::Error::msg);
+    }
     if let Some(agent) = agent {
         crate::agent::start(&mut process, agent, routes, roles);
     }

@@ -66,7 +66,7 @@ impl Server {
         let manifests = Arc::new(Manifests::new(store, "metrics", Default::default()));
         let (elections, _) = sextant_kv::testing::connect(&Arc::default());
         let distributor =
-            sextant_distributor::start(&mut process, fake.clone(), manifests, elections).await.unwrap();
+            sextant_distributor::start(&mut process, fake.clone(), manifests, elections, true).await.unwrap();
         let router = process.routes.root.drain(..).fold(Router::new(), Router::merge);
         Self { fake, distributor, router }
     }

@@ -120,10 +120,17 @@ impl Config {
         Ok(())
     }
 
-    /// Sets a key of kind [`Kind::Bool`] to false, where it cannot apply.
-    pub fn turn_off(&mut self, path: &str) {
+    /// Replaces a value with a valid one.
+    pub fn set(&mut self, path: &str, text: &str) {
         if let Some((value, _)) = self.values.get_mut(path) {
-            "false".clone_into(value);
+            text.clone_into(value);
+        }
+    }
+
+    /// Gives a key its default, and so those that need it.
+    pub fn unset(&mut self, path: &str) {
+        for key in self.keys.iter().filter(|key| key.path == path || key.needs.contains(&path)) {
+            self.set(key.path, key.default);
         }
     }
 

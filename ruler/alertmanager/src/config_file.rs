@@ -7,7 +7,7 @@ use sextant_alert_routing::Config;
 use sextant_alert_templates::Templates;
 use sextant_config::text;
 
-use crate::setup::Setup;
+use crate::{records::Upload, setup::Setup};
 
 pub struct ConfigFile {
     path: PathBuf,
@@ -20,6 +20,12 @@ pub struct ConfigFile {
 impl ConfigFile {
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), parsed: None, loaded: None }
+    }
+
+    /// The texts of the last read.
+    pub fn upload(&self) -> Upload {
+        let config = self.parsed.as_ref().map(|(text, _)| text.clone()).unwrap_or_default();
+        Upload { config, template_files: self.loaded.iter().flatten().cloned().collect() }
     }
 
     /// Returns `None` if no file has changed since the last call.

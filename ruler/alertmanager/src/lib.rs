@@ -34,7 +34,7 @@ mod tests;
 pub use kept::{keep_cause, posted_alerts};
 pub use metrics::describe_metrics;
 pub use owners::follow_teams;
-pub use reader::alert_listing;
+pub use reader::Api;
 pub use records::{count_alerts_and_silences, has_own_receivers, uploaded_prefixes};
 pub use start::{Dependencies, Handle, KEYS, start};
 pub use teams::judge_team_config;

@@ -195,10 +195,6 @@ impl Manager {
         tenants.iter().for_each(|tenant| drop(self.state(tenant)));
     }
 
-    pub fn default_setup(&self) -> Arc<Setup> {
-        self.default_setup.read().clone()
-    }
-
     pub fn set_default(&self, setup: impl Into<Arc<Setup>>) {
         *self.default_setup.write() = setup.into();
         self.followed.lock().tenants.values().for_each(|tenant| tenant.changed.notify_one());

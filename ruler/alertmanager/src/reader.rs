@@ -1,6 +1,6 @@
-//! Lists alerts in a process without a ruler. It never writes or notifies.
+//! Serves the API in a process without a ruler. It reads and changes the alerting state, and leaves the notifications to rulers.
 //!
-//! Such a process lacks `alertmanager.config_file`, so rulers publish that file's inhibition rules, which hold no secrets.
+//! Such a process lacks `alertmanager.config_file`, so rulers publish that file without its secrets.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,58 +12,78 @@ use axum::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
+use prost::Message;
 use serde_json::Value;
-use sextant_alert::Clock;
 use sextant_config::yaml;
 use sextant_kv::KvError;
-use sextant_model::ErrorClass;
 use sextant_process::Process;
-use sextant_proto::WriteError;
-use sextant_security::routes::{self, Mount};
-use sextant_server::tenants;
 
 use crate::{
     Dependencies,
-    api::{Failure, listing},
-    dispatch::Network,
-    manager::{Manager, store_error},
+    api::{self, Failure},
+    manager::Manager,
     records::Upload,
-    setup::{SILENT, Setup},
-    teams::TeamLoader,
+    setup::Setup,
 };
 
-/// Absent if there are no such rules.
-const INHIBIT_RULES: &str = "/rules/inhibitions";
+/// An [`Upload`]. It is absent without such a file.
+const PUBLISHED: &str = "/rules/alertmanager";
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A configuration with only the inhibition rules of another, or else an empty text.
-pub(crate) fn inhibit_rules(config: &str) -> String {
-    let config: Value = yaml::from_str(config).unwrap_or_default();
-    config.get("inhibit_rules").map(|rules| format!("inhibit_rules: {rules}\n")).unwrap_or_default()
+/// The file without secrets. If teams inherit `global`, it keeps those, since a test of their receivers sends with them.
+pub(crate) fn public_part(setup: &Setup, mut file: Upload, shares_global: bool) -> Bytes {
+    let [whole, mut public] =
+        [&file.config, &setup.config.redacted].map(|text| yaml::from_str::<Value>(text).unwrap_or_default());
+    file.config = match whole.get("global").filter(|_| shares_global) {
+        Some(global) => {
+            public["global"] = global.clone();
+            public.to_string()
+        }
+        None => setup.config.redacted.clone(),
+    };
+    file.encode_to_vec().into()
 }
 
 /// Writes after a change or a loss, so rulers with different files do not overwrite each other in a loop.
-pub(crate) async fn publish(manager: &Manager) {
-    let (store, mut published) = (&manager.store, None::<Arc<Setup>>);
+pub(crate) async fn publish(manager: &Manager, current: impl Fn() -> Bytes) {
+    let (store, mut published) = (&manager.store, None);
     loop {
-        tokio::time::sleep(PUBLISH_INTERVAL).await;
-        let setup = manager.default_setup();
-        let is_lost = !setup.config.inhibit_rules.is_empty() && store.view().get(INHIBIT_RULES).is_none();
-        let is_due = is_lost || published.as_ref().is_none_or(|last| !Arc::ptr_eq(last, &setup));
-        if !is_due || store.sync().await.is_err() {
-            continue;
+        let file = current();
+        let is_lost = !file.is_empty() && store.view().get(PUBLISHED).is_none();
+        if (is_lost || published.as_ref() != Some(&file)) && store.sync().await.is_ok() {
+            let stored = store.update(|table, transaction| {
+                match table.get(PUBLISHED).cloned().unwrap_or_default() {
+                    old if old == file => {}
+                    _ if file.is_empty() => transaction.delete(PUBLISHED),
+                    _ => transaction.put(PUBLISHED, file.clone()),
+                }
+                Ok::<_, KvError>(())
+            });
+            // The store logs its outages.
+            published = stored.await.ok().map(|()| file);
         }
-        let rules = inhibit_rules(&setup.config.redacted);
-        let stored = store.update(|table, transaction| {
-            match table.get(INHIBIT_RULES).cloned().unwrap_or_default() {
-                old if old == rules => {}
-                _ if rules.is_empty() => transaction.delete(INHIBIT_RULES),
-                _ => transaction.put(INHIBIT_RULES, rules.clone()),
-            }
-            Ok::<_, KvError>(())
-        });
-        // The store logs its outages.
-        published = stored.await.ok().map(|()| setup);
+        tokio::time::sleep(PUBLISH_INTERVAL).await;
+    }
+}
+
+/// The Alertmanager's routes.
+pub struct Api {
+    /// For [`sextant_process::Routes::root`].
+    pub root: Router,
+    /// For [`sextant_process::Routes::prometheus`].
+    pub uploads: Router,
+}
+
+impl Api {
+    /// For a process without a ruler.
+    pub fn without_dispatch(process: &Process, dependencies: Dependencies) -> anyhow::Result<Self> {
+        let (manager, body_max) = (crate::start::manager(process, dependencies)?, process.body_max());
+        let reader = Arc::new(Reader { manager: manager.clone(), loaded: Mutex::default() });
+        let refresh = from_fn_with_state(reader, refresh);
+        Ok(Self {
+            root: api::routes(&manager, process.tenancy(), body_max).route_layer(refresh.clone()),
+            uploads: api::upload_routes(&manager, body_max).route_layer(refresh),
+        })
     }
 }
 
@@ -72,44 +92,35 @@ struct Reader {
     loaded: Mutex<Bytes>,
 }
 
-/// `GET /alertmanager/api/v2/alerts` for callers in the process. It does not know the receivers of the alerts.
-pub fn alert_listing(process: &Process, dependencies: Dependencies) -> Router {
-    let (limits, tenancy) = (process.limits.clone(), process.tenancy());
-    let teams = TeamLoader { only_lists: true, ..TeamLoader::default() };
-    let manager =
-        Arc::new(Manager::new(dependencies, limits, Clock::System, teams, Arc::new(Network), tenancy));
-    let reader = Arc::new(Reader { manager: manager.clone(), loaded: Mutex::default() });
-    Router::new()
-        .mount(routes::ALERTMANAGER_ALERTS, listing::alerts)
-        .route_layer(from_fn_with_state(reader, refresh))
-        .route_layer(from_fn_with_state(tenancy, tenants::identify_plain))
-        .with_state(manager)
-}
-
 async fn refresh(
     State(reader): State<Arc<Reader>>,
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
-    reader.manager.store.sync().await.map_err(store_error)?;
-    crate::api::blocking(move || reader.load()).await??;
+    // The handlers that need the state report its outage.
+    if reader.manager.store.sync().await.is_ok() {
+        api::blocking(move || reader.load()).await?;
+    }
     Ok(next.run(request).await)
 }
 
 impl Reader {
-    fn load(&self) -> Result<(), WriteError> {
+    fn load(&self) {
         let (manager, mut loaded) = (&self.manager, self.loaded.lock());
-        let rules = manager.store.view().get(INHIBIT_RULES).cloned().unwrap_or_default();
-        if *loaded != rules {
-            let upload = Upload {
-                config: format!("{SILENT}{}", String::from_utf8_lossy(&rules)),
-                ..Upload::default()
+        let published = manager.store.view().get(PUBLISHED).cloned().unwrap_or_default();
+        if *loaded != published {
+            let setup = match Upload::decode(published.clone()) {
+                _ if published.is_empty() => Ok(Setup::silent()),
+                Ok(upload) => Setup::of_upload(&upload, &manager.courier),
+                Err(error) => Err(error.to_string()),
             };
-            let setup = Setup::of_upload(&upload, &manager.courier);
-            manager.set_default(setup.map_err(|reason| WriteError::new(ErrorClass::Internal, reason))?);
-            *loaded = rules;
+            // A newer ruler may know more. Silences must work all the same.
+            match setup {
+                Ok(setup) => manager.set_default(setup),
+                Err(reason) => tracing::warn!(%reason, "cannot load the rulers' Alertmanager configuration"),
+            }
+            *loaded = published;
         }
         manager.apply_changes();
-        Ok(())
     }
 }

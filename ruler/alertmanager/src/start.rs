@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use sextant_alert::{Alert, AlertContext, AlertSink, Clock, owner::PLATFORM_KEY};
 use sextant_alert_receivers::AddressPolicy;
@@ -74,26 +75,15 @@ pub struct Handle {
     manager: Arc<Manager>,
     standby: Standby,
     file: Option<Arc<Mutex<ConfigFile>>>,
+    /// What queriers get of the last good file.
+    published: Arc<Mutex<Bytes>>,
     /// Why the last reload failed.
     failure: Arc<Mutex<Option<String>>>,
 }
 
 /// Adds the routes below `/alertmanager`, POST and DELETE `/api/v1/alerts`, and the dispatch of notifications to `process`.
 pub fn start(process: &mut Process, dependencies: Dependencies) -> anyhow::Result<Handle> {
-    let config = &process.config;
-    let limits = process.limits.clone();
-    // The key is the scheduler's, which a process may lack.
-    let has_key = config.flags().any(|(flag, _)| flag == PLATFORM_KEY.replace('_', "-"));
-    let platform = if has_key { config.list(PLATFORM_KEY) } else { Vec::new() };
-    let directory = Directory::new(process.authenticator.clone()).with_platform(&platform);
-    let manager = Arc::new(Manager::new(
-        dependencies,
-        limits,
-        Clock::System,
-        TeamLoader { directory, ..TeamLoader::new(config).map_err(anyhow::Error::msg)? },
-        Arc::new(Network),
-        process.tenancy(),
-    ));
+    let (config, manager) = (&process.config, manager(process, dependencies)?);
     let handle = Handle::new(manager.clone(), config.optional("alertmanager.config_file"))
         .map_err(|reason| config.invalid("alertmanager.config_file", reason))?;
 
@@ -106,7 +96,7 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> anyhow::Resul
     process.add_task(async move {
         tokio::select! {
             () = shutdown => {}
-            () = crate::reader::publish(&polled.manager) => {}
+            () = crate::reader::publish(&polled.manager, || polled.published.lock().clone()), if polled.manager.leases.is_shared() => {}
             () = polled.poll(), if polled.file.is_some() => {}
         }
         stop.cancel();
@@ -114,10 +104,32 @@ pub fn start(process: &mut Process, dependencies: Dependencies) -> anyhow::Resul
     Ok(handle)
 }
 
+pub(crate) fn manager(process: &Process, dependencies: Dependencies) -> anyhow::Result<Arc<Manager>> {
+    let config = &process.config;
+    // The key is the scheduler's, which a process may lack.
+    let has_key = config.flags().any(|(flag, _)| flag == PLATFORM_KEY.replace('_', "-"));
+    let platform = if has_key { config.list(PLATFORM_KEY) } else { Vec::new() };
+    let directory = Directory::new(process.authenticator.clone()).with_platform(&platform);
+    Ok(Arc::new(Manager::new(
+        dependencies,
+        process.limits.clone(),
+        Clock::System,
+        TeamLoader { directory, ..TeamLoader::new(config).map_err(anyhow::Error::msg)? },
+        Arc::new(Network),
+        process.tenancy(),
+    )))
+}
+
 impl Handle {
     pub(crate) fn new(manager: Arc<Manager>, path: Option<&str>) -> Result<Self, String> {
         let file = path.map(|path| Arc::new(Mutex::new(ConfigFile::new(path))));
-        let handle = Self { standby: Standby::new(&manager), manager, file, failure: Arc::default() };
+        let handle = Self {
+            standby: Standby::new(&manager),
+            manager,
+            file,
+            published: Arc::default(),
+            failure: Arc::default(),
+        };
         handle.load().map(|()| handle)
     }
 
@@ -170,6 +182,8 @@ impl Handle {
                 receivers = setup.config.receivers.len(),
                 "loaded the Alertmanager's configuration"
             );
+            *self.published.lock() =
+                crate::reader::public_part(&setup, file.upload(), self.manager.teams.shares_global);
             let setup = Arc::new(setup);
             self.standby.manager.set_default(setup.clone());
             self.manager.set_default(setup);

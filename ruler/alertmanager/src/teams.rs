@@ -41,8 +41,6 @@ pub struct TeamLoader {
     pub allows_private_networks: bool,
     /// Whether rules send their alerts only to an external Alertmanager.
     pub is_bypassed: bool,
-    /// Whether the process only lists alerts, and so lacks the `global` that receivers may inherit.
-    pub only_lists: bool,
 }
 
 /// What a ruler with these settings makes of a converted AlertmanagerConfig object. `main` is the tenant's `alertmanager.yml`, whose
@@ -116,7 +114,6 @@ impl TeamLoader {
             policy,
             shares_global: settings.flag("alertmanager.share_global"),
             allows_private_networks: !allowed.is_empty(),
-            only_lists: false,
             is_bypassed: settings
                 .flags()
                 .any(|(flag, value)| flag == "ruler.alertmanager-url" && !value.is_empty())
@@ -162,11 +159,7 @@ impl TeamLoader {
         let upload = team.upload.as_ref().ok_or("the configuration is missing")?;
         let global = self.shares_global.then_some(&main.config.global);
         let parent = Parent::new(&main.config.route, global, team.id(), &team.name);
-        let mut config = Config::parse_child(&upload.config, &parent, admitting);
-        if config.is_err() && self.only_lists {
-            config = Config::parse_child(&crate::reader::inhibit_rules(&upload.config), &parent, None);
-        }
-        let config = config.map_err(|mut error| {
+        let config = Config::parse_child(&upload.config, &parent, admitting).map_err(|mut error| {
             // Nobody sees the text that an object was converted to.
             error.place.line.take_if(|_| team.is_object());
             let shared = Parent::new(&main.config.route, Some(&main.config.global), team.id(), &team.name);

@@ -322,6 +322,11 @@ impl Files {
         if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
     }
 
+    pub async fn check(&self) -> Result<(), String> {
+        self.reload().await?;
+        self.check_start(&*self.state.lock().await)
+    }
+
     async fn poll(&self, state: &mut State) {
         let text = self.prometheus_text().await;
         if text.as_ref().map(hash) != state.prometheus_text {

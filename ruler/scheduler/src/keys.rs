@@ -26,7 +26,8 @@ use crate::messages::Definition;
 pub(crate) const ALERTMANAGERS: &str = "/rules/alertmanagers";
 /// In a cluster, rulers that have rule files write it regularly.
 pub(crate) const FILES_IN_USE: &str = "/rules/files";
-pub(crate) const TEXTS: &str = "/rules/text/";
+/// The start of the keys with the YAML of built-in groups.
+pub const TEXTS: &str = "/rules/text/";
 pub(crate) const PLAN_SUFFIX: &str = "/rules/plan";
 
 pub(crate) const ORIGIN: &str = "origin";

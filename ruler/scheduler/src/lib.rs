@@ -40,7 +40,7 @@ pub use catalog::{Catalog, Namespace, StoredGroup};
 pub use discovery::{ServiceDiscovery, Targets};
 pub use files::rule_file_texts;
 pub use firing::firing_alerts;
-pub use keys::{Source, count_limited_groups, group_text, uploaded_prefixes};
+pub use keys::{Source, TEXTS, count_limited_groups, group_text, uploaded_prefixes};
 pub use metrics::describe_metrics;
 pub use owners::follow_teams;
 pub use prometheus_file::{check_prometheus_file, fuzz_prometheus_file};

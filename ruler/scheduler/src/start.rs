@@ -165,6 +165,11 @@ impl Scheduler {
         self.files.reload().await
     }
 
+    /// Like [`Self::reload`], but a missing file is an error too.
+    pub async fn check(&self) -> Result<(), String> {
+        self.files.check().await
+    }
+
     /// Series with a `tenant` label are limited to the tenants in `only`, if it is given.
     pub fn collect_metrics(&self, metrics: &mut Metrics, only: Option<&[TenantId]>) {
         let delivery = self.ruler.delivery.borrow().clone();

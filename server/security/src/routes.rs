@@ -92,6 +92,12 @@ impl Route {
         at(path).contains(&self)
     }
 
+    /// Whether it takes rows. The other routes of profiles need only `read`.
+    pub fn is_ingest(&self) -> bool {
+        matches!(self.api, Api::Ingest | Api::Elasticsearch | Api::Profiles | Api::Grpc)
+            && self.access == WRITE
+    }
+
     fn templates(&self) -> impl Iterator<Item = String> {
         self.bases.iter().flat_map(|base| expand(&format!("{base}{}", self.path)))
     }

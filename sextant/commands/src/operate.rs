@@ -4,6 +4,7 @@ pub mod backup;
 pub mod blocks;
 pub mod cluster;
 pub mod clusters;
+pub mod moving;
 pub mod shards;
 pub mod status;
 pub mod tenant;

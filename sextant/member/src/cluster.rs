@@ -5,7 +5,7 @@ mod commands;
 mod generator;
 mod key;
 
-use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use anyhow::{Context, Result, bail};
 use sextant_cluster::{ClusterService, Identity, IngesterNode, NodeOptions, Privilege, cluster_id};
@@ -155,6 +155,22 @@ impl ClusterTls {
     }
 }
 
+/// Checks what only the roles of a cluster need, if the settings are a cluster's. `has_secrets` is false where the key may be missing.
+pub fn check(config: &Config, has_secrets: bool) -> Result<()> {
+    if config.optional("cluster.peers").is_none() {
+        return Ok(());
+    }
+    peers(config)?;
+    anyhow::ensure!(
+        config.optional("object_store").is_some(),
+        "object_store is required: the roles of a cluster share one"
+    );
+    if has_secrets {
+        ClusterTls::open(config, &Arc::default())?.check_protection(config, Role::Ingester)?;
+    }
+    Ok(())
+}
+
 /// This process's name among the members. `bound` is its listener for other roles.
 pub fn member_name(config: &Config, role: Role, http: Option<SocketAddr>, bound: Option<&Bound>) -> String {
     let address = match role {
@@ -205,24 +221,11 @@ impl Cluster {
         let mut group =
             GroupOptions { network: Arc::new(GrpcNetwork::new(network)), ..GroupOptions::default() };
         group.heartbeat_interval_ms = config.duration("cluster.heartbeat_interval").as_millis() as u64;
-        if !(50..=1000).contains(&group.heartbeat_interval_ms) {
-            bail!("cluster.heartbeat_interval must be between 50ms and 1s");
-        }
-        let replace_after = config.duration("cluster.replace_after");
-        if replace_after < Duration::from_secs(1) {
-            bail!("cluster.replace_after must be at least 1s");
-        }
-        let tenant_shards = u32::try_from(config.integer("cluster.tenant_shards"))
-            .ok()
-            .and_then(std::num::NonZeroU32::new)
-            .context("cluster.tenant_shards must be at least 1")?;
+        let tenant_shards = u32::try_from(config.integer("cluster.tenant_shards"))?.try_into()?;
         // A queued proposal outlives its reservation if the caller gives up, so the queues need a bound of their own.
         let per_shard = memory::pool(MemoryUse::Ingest).capacity() / 4 / shards as usize;
         group.queue_bytes_max = per_shard.clamp(1 << 20, group.queue_bytes_max);
-        let replication = u32::try_from(config.integer("cluster.replication"))
-            .ok()
-            .filter(|r| (1..=9).contains(r))
-            .context("cluster.replication must be between 1 and 9")?;
+        let replication = config.integer("cluster.replication") as u32;
         let info = MemberInfo {
             name: member_name(config, Role::Ingester, http, Some(bound)),
             address,
@@ -244,7 +247,7 @@ impl Cluster {
         let raft = RaftService::new(identity.cluster, identity.node);
         let client = ClusterClient::new(identity.cluster, tls.connect(CertificateRole::Ingester));
         let node = IngesterNode::new(options, identity, ingester.clone(), raft.clone(), client.clone());
-        node.set_replace_after(replace_after);
+        node.set_replace_after(config.duration("cluster.replace_after"));
         if config.flag("multi_tenancy") {
             node.set_tenant_shards(tenant_shards);
         }
@@ -477,7 +480,7 @@ impl Cluster {
     pub(crate) async fn change_layout(
         &self,
         change: &LayoutChange,
-        delay: Duration,
+        delay: std::time::Duration,
     ) -> Result<(), WriteError> {
         layout::request(&self.discovery, &self.client, change, delay).await
     }

@@ -1,6 +1,8 @@
 //! The configuration keys that belong to no role.
 
-use sextant_config::{Key, Kind, logging};
+use std::{ops::RangeInclusive, time::Duration};
+
+use sextant_config::{Key, Kind, logging, parse_duration};
 
 /// The keys of the process as a whole.
 pub const PROCESS: &[Key] = &[
@@ -123,25 +125,29 @@ pub const CLUSTER: &[Key] = &[
         Kind::Integer,
         "1",
         "With `multi_tenancy: true`, the number of shards that a tenant starts on, up to a third of all. It gets more as its load grows. A cluster keeps the first value that it uses.",
-    ),
+    )
+    .checked_by(|text| within(text.parse().ok(), 1..=u32::MAX, "must be at least 1")),
     Key::new(
         "cluster.replace_after",
         Kind::Duration,
         "5m",
         "How long an ingester may be silent before others get its replicas. Keep it longer than a restart, and equal on all ingesters.",
-    ),
+    )
+    .checked_by(|text| within(parse_duration(text).ok(), Duration::from_secs(1)..=Duration::MAX, "must be at least 1s")),
     Key::new(
         "cluster.heartbeat_interval",
         Kind::Duration,
         "150ms",
         "Interval of Raft heartbeats, from 50ms to 1s and equal on all ingesters. A leader is replaced after about 12 missed ones. Raise it if starved CPUs cause elections.",
-    ),
+    )
+    .checked_by(|text| within(parse_duration(text).ok(), Duration::from_millis(50)..=Duration::from_secs(1), "must be between 50ms and 1s")),
     Key::new(
         "cluster.replication",
         Kind::Integer,
         "3",
         "Replicas per shard, fixed when the cluster is created. With fewer ingesters, shards wait for more.",
-    ),
+    )
+    .checked_by(|text| within(text.parse().ok(), 1..=9, "must be between 1 and 9")),
 ];
 
 /// The keys for TLS and credentials.
@@ -254,3 +260,7 @@ pub const STORE: &[Key] = &[
     )
     .list_of_phrases(),
 ];
+
+fn within<T: PartialOrd>(value: Option<T>, range: RangeInclusive<T>, reason: &str) -> Result<(), String> {
+    value.filter(|value| range.contains(value)).map(drop).ok_or_else(|| reason.to_owned())
+}

@@ -87,7 +87,7 @@ impl Budget {
             Role::All => [25, 20, 5, 10, 20, 10],
             Role::Distributor => [55, 0, 0, 10, 5, 0],
             Role::Ingester => [15, 40, 0, 10, 15, 0],
-            Role::Querier => [0, 0, 20, 10, 45, 0],
+            Role::Querier => [10, 0, 20, 10, 45, 5],
             Role::Ruler => [10, 0, 10, 5, 35, 25],
             Role::Compactor => [5, 0, 5, 60, 5, 0],
         };

@@ -51,6 +51,9 @@ pub trait OtherRoles: Send + Sync {
     /// Updates the bucket's copy of the alerting state, for one tenant or for all. It does nothing in a process that may not read
     /// that state.
     async fn back_up_alerting(&self, only: Option<&TenantId>) -> Result<()>;
+
+    /// Stores the rest of the alerting state in the bucket, for the installation that starts there next.
+    async fn hand_over_alerts(&self) -> Result<()>;
 }
 
 impl Overview {

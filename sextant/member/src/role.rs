@@ -42,6 +42,11 @@ impl Role {
         matches!(self, Self::All | Self::Distributor)
     }
 
+    /// Whether its HTTP listener also has the routes of distributors and rulers.
+    pub fn serves_all(self, config: &sextant_config::Config) -> bool {
+        self == Self::All || self == Self::Querier && !config.flag("querier.read_only")
+    }
+
     /// Whether it has a WAL in its data directory.
     pub fn keeps_wal(self) -> bool {
         matches!(self, Self::All | Self::Ingester)

@@ -3,6 +3,7 @@
 mod cluster;
 pub mod compatibility;
 pub mod delete_tenant;
+pub mod moving;
 pub mod operations;
 pub mod session;
 mod shards;

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use sextant_cluster::{AlertingReplica, LocalAlerting};
 use sextant_compile_once::compile_once;
 use sextant_config::Config;
-use sextant_ingester::Ingester;
+use sextant_ingester::{Ingester, Move};
 use sextant_kv::{
     Backend, Store,
     messages::{reply, request},
@@ -52,6 +52,8 @@ impl Shards {
         Ok(match role {
             Role::All => {
                 let ingester = sextant_ingester::start(config, manifests).await?;
+                let moving = Move::open(config.text("data_dir").as_ref(), crate::store::url(config, role)?);
+                let _ = ingester.moving.set(moving.context("data_dir")?);
                 let alerting =
                     AlertingReplica::open_alone(ingester.wal().clone()).await.map_err(anyhow::Error::msg)?;
                 Self::Here(ingester, alerting)
@@ -126,7 +128,7 @@ impl Shards {
     }
 
     /// The shards that this process holds.
-    pub(crate) fn ingester(&self) -> Option<&Arc<Ingester>> {
+    pub fn ingester(&self) -> Option<&Arc<Ingester>> {
         match self {
             Self::Here(ingester, _) => Some(ingester),
             Self::Cluster(cluster) => cluster.ingester.as_ref(),

@@ -68,7 +68,7 @@ pub fn obstacle(
     obstacle
 }
 
-fn url(config: &Config, role: Role) -> Result<String> {
+pub(crate) fn url(config: &Config, role: Role) -> Result<String> {
     if let Some(url) = config.optional("object_store") {
         return Ok(url.to_owned());
     }
@@ -77,6 +77,16 @@ fn url(config: &Config, role: Role) -> Result<String> {
     sextant_runtime::file::create_private_dir(&dir).with_context(|| dir.display().to_string())?;
     let dir = dir.canonicalize().with_context(|| dir.display().to_string())?;
     Ok(format!("file://{}", dir.display()))
+}
+
+/// Checks the store's URL and settings without a request.
+pub fn check(config: &Config) -> Result<()> {
+    let options = options(config, Arc::default())?;
+    // Opening a directory would create it.
+    if let Some(url) = config.optional("object_store").filter(|url| !url.starts_with("file:///")) {
+        open_store(url, &options)?;
+    }
+    Ok(())
 }
 
 /// The settings of the object store's client.

@@ -7,6 +7,7 @@ mod growth;
 mod key;
 mod links;
 mod mcp;
+mod moving;
 mod narrow;
 mod rates;
 mod requests;

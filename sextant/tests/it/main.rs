@@ -9,6 +9,7 @@ mod binary;
 mod blocks;
 mod bucket;
 mod cancel;
+mod check;
 mod clients;
 mod cluster;
 mod command_line;

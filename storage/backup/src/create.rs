@@ -21,7 +21,7 @@ use crate::{
     inventory::{Inventory, PathHash},
     progress::size,
     prune::prune,
-    repository::{DAMAGED, DATA, Listed, Repository, index_path},
+    repository::{DAMAGED, Listed, Purpose, Repository, index_path},
     restore::RESTORING,
     snapshot::{Capture, Snapshot},
     transfer::{Damage, OBJECTS_AT_ONCE, Origin},
@@ -55,27 +55,37 @@ pub fn back_up<'a>(
             "{source} holds no data of Sextant; check --object-store with its prefix, or --data-dir"
         );
         ensure!(source.get(&RESTORING.into()).await?.is_none(), "{source} holds an incomplete restore");
-        let repository = Repository(destination);
+        let repository = Repository(destination, Purpose::Backups);
         repository.claim(source).await?;
-        let mut backup = Backup {
-            source,
-            repository,
-            options,
-            progress,
-            pin: BlockPin::new(source.store.clone()),
-            inventory: Inventory::new(repository, progress),
-            unreadable: HashSet::new(),
-        };
-        let index = Box::pin(backup.run()).await;
-        backup.pin.release().await;
-        let index = index?;
-        let copied = size(backup.inventory.copied_bytes.load(Relaxed));
-        if let Err(error) = prune(repository, &index, backup.inventory, progress).await {
-            progress.warn(&format!("what older backups left is not removed yet: {error:#}"));
-        }
-        Ok(format!("{index} is complete and verified; copied {copied}\n"))
+        let (index, copied) = add_backup(source, repository, options, progress).await?;
+        Ok(format!("{index} is complete and verified; copied {}\n", size(copied)))
     };
     progress.during(work.boxed_local())
+}
+
+/// Returns the new backup, and the bytes that were copied for it.
+pub(crate) async fn add_backup(
+    source: &Location,
+    repository: Repository<'_>,
+    options: &BackupOptions,
+    progress: &Progress,
+) -> Result<(Index, u64)> {
+    let mut backup = Backup {
+        source,
+        repository,
+        options,
+        progress,
+        pin: BlockPin::new(source.store.clone()),
+        inventory: Inventory::new(repository, progress),
+        unreadable: HashSet::new(),
+    };
+    let index = Box::pin(backup.run()).await;
+    backup.pin.release().await;
+    let (index, copied) = (index?, backup.inventory.copied_bytes.load(Relaxed));
+    if let Err(error) = prune(repository, &index, backup.inventory, progress).await {
+        progress.warn(&format!("what older backups left is not removed yet: {error:#}"));
+    }
+    Ok((index, copied))
 }
 
 struct Backup<'a> {
@@ -116,7 +126,7 @@ impl Backup<'_> {
     /// Returns `None` if it needs a new snapshot.
     async fn attempt(&mut self, earlier: &[Listed], number: u64) -> Result<Option<Index>> {
         let destination = self.repository.0;
-        self.progress.begin("listing the earlier backups", 0);
+        self.progress.begin("listing what is already copied", 0);
         self.inventory.refresh().await?;
         let is_damaged = destination.get(&DAMAGED.into()).await?.is_some();
         let previous = self.previous(earlier, is_damaged).await?;
@@ -224,9 +234,9 @@ impl Backup<'_> {
     async fn commit(&self, index: &Index) -> Result<()> {
         let destination = self.repository.0;
         self.progress.begin("verifying", 0);
-        let keys = self.repository.entries(index).map_ok(|entry| PathHash::of(&entry.key()));
+        let keys = self.repository.entries(index).map_ok(|entry| PathHash::of(&self.repository.key(&entry)));
         let mut missing: HashSet<PathHash> = keys.try_collect().await?;
-        let mut objects = destination.below(DATA.into());
+        let mut objects = self.repository.objects();
         while let Some(object) = objects.try_next().await? {
             missing.remove(&PathHash::of(&object.location));
         }

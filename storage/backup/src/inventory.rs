@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{
     Progress,
     index::{Entry, Index},
-    repository::{DATA, Repository},
+    repository::Repository,
     transfer::{Damage, Origin, Transfers},
 };
 
@@ -45,6 +45,10 @@ pub(crate) struct Inventory<'a> {
 }
 
 impl<'a> Inventory<'a> {
+    pub(crate) fn purpose(&self) -> crate::repository::Purpose {
+        self.repository.1
+    }
+
     pub(crate) fn new(repository: Repository<'a>, progress: &'a Progress) -> Self {
         Self {
             repository,
@@ -58,7 +62,7 @@ impl<'a> Inventory<'a> {
 
     pub(crate) async fn refresh(&mut self) -> Result<()> {
         self.listed.clear();
-        let mut objects = self.repository.0.below(DATA.into());
+        let mut objects = self.repository.objects();
         while let Some(object) = objects.try_next().await? {
             let stored = Stored { size: object.size, written_ms: object.last_modified.timestamp_millis() };
             self.listed.insert(PathHash::of(&object.location), stored);
@@ -73,7 +77,7 @@ impl<'a> Inventory<'a> {
         while let Some(entry) = entries.next().await {
             match entry {
                 Ok(entry) => {
-                    let key = PathHash::of(&entry.key());
+                    let key = PathHash::of(&self.repository.key(&entry));
                     if self
                         .listed
                         .get(&key)
@@ -93,7 +97,7 @@ impl<'a> Inventory<'a> {
     }
 
     pub(crate) fn has(&self, entry: &Entry) -> bool {
-        self.verified.lock().contains(&PathHash::of(&entry.key()))
+        self.verified.lock().contains(&PathHash::of(&self.repository.key(entry)))
     }
 
     /// Copies an object unless the repository has it intact.
@@ -101,7 +105,7 @@ impl<'a> Inventory<'a> {
         if self.has(entry) {
             return Ok(());
         }
-        let key = entry.key();
+        let key = self.repository.key(entry);
         if !self.is_intact(entry, &key).await? {
             fault::hit("backup.copy")?;
             self.transfers.copy(entry, origin, &key).await?;

@@ -1,4 +1,4 @@
-//! Incremental backups of a bucket, their verification and their restore (ADR 49).
+//! Incremental backups of a bucket, their verification and their restore, and the move to another bucket (ADR 49).
 //!
 //! A backup exists once its index does, which is written last. No lock or clock decides whether a backup is complete, or whether an object
 //! may be removed. The source is only read, apart from `backup/`.
@@ -9,6 +9,7 @@ mod create;
 mod index;
 mod inventory;
 mod location;
+mod moving;
 mod progress;
 mod prune;
 mod repository;
@@ -21,6 +22,7 @@ pub use self::{
     create::{BackupOptions, Flush, back_up},
     index::fuzz_index,
     location::Location,
+    moving::{Control, Step, complete_move, is_incomplete, move_data},
     progress::Progress,
     restore::{RestoreOptions, restore},
     verify::{list, verify},

@@ -11,7 +11,7 @@ use crate::{
     Progress,
     index::Index,
     inventory::{Inventory, PathHash},
-    repository::{DATA, Repository, index_path},
+    repository::{Purpose, Repository, index_path},
     transfer::OBJECTS_AT_ONCE,
 };
 
@@ -27,7 +27,9 @@ pub(crate) async fn prune(
     kept.push(newest.number);
     // Indexes go first, so that a crash leaves none without its objects.
     for number in older {
-        progress.begin(&format!("removing backup {number}, to keep {}", newest.keep), 0);
+        if repository.1 == Purpose::Backups {
+            progress.begin(&format!("removing backup {number}, to keep {}", newest.keep), 0);
+        }
         repository.0.delete(&index_path(number)).await?;
     }
     let mut unused = inventory.listed;
@@ -38,7 +40,7 @@ pub(crate) async fn prune(
         let index = repository.index(number).await??;
         let mut entries = repository.entries(&index);
         while let Some(entry) = entries.try_next().await? {
-            unused.remove(&PathHash::of(&entry.key()));
+            unused.remove(&PathHash::of(&repository.key(&entry)));
         }
     }
     if unused.is_empty() {
@@ -46,8 +48,7 @@ pub(crate) async fn prune(
     }
     progress.begin(&format!("removing {} unused objects", unused.len()), 0);
     repository
-        .0
-        .below(DATA.into())
+        .objects()
         .try_filter(|object| ready(unused.contains_key(&PathHash::of(&object.location))))
         .try_for_each_concurrent(OBJECTS_AT_ONCE, |object| async move {
             repository.0.delete(&object.location).await

@@ -15,28 +15,35 @@ use futures::{
     StreamExt, TryStreamExt,
     stream::{self, LocalBoxStream},
 };
-use object_store::path::Path;
+use object_store::{ObjectMeta, path::Path};
 use sextant_model::TenantId;
 use sextant_storage::Manifest;
 use ulid::Ulid;
 
 use crate::{
     Location,
-    index::{Entry, Index, decompress},
+    index::{Content, Entry, Index, decompress},
     transfer::Reader,
 };
 
 pub(crate) const DATA: &str = "data";
 pub(crate) const OWNER: &str = "sextant-backups";
 pub(crate) const DAMAGED: &str = "damaged";
-const INDEXES: &str = "index";
+pub(crate) const INDEXES: &str = "index";
 const INDEX_SUFFIX: &str = ".json.zst";
 const NO_BUCKET: &str = "probe/backups";
 /// In the source. It is backed up too, so a restored installation continues its backups.
 pub(crate) const INSTALLATION: &str = "backup/installation";
 
 #[derive(Clone, Copy)]
-pub(crate) struct Repository<'a>(pub(crate) &'a Location);
+pub(crate) struct Repository<'a>(pub(crate) &'a Location, pub(crate) Purpose);
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Purpose {
+    Backups,
+    /// The location becomes the installation's bucket, so blocks are stored where that has them.
+    Move,
+}
 
 /// An index, as a listing shows it.
 #[derive(Clone, Copy)]
@@ -50,7 +57,32 @@ pub(crate) fn index_path(number: u64) -> Path {
     Path::from(format!("{INDEXES}/{number:020}{INDEX_SUFFIX}"))
 }
 
+/// The ID of the installation at `source`. `None` if it has none, and cannot be written.
+pub(crate) async fn installation(source: &Location) -> Result<Option<Bytes>> {
+    Ok(match source.get(&INSTALLATION.into()).await? {
+        None => source.create(&INSTALLATION.into(), Ulid::generate().to_string().into()).await.ok(),
+        known => known,
+    })
+}
+
 impl<'a> Repository<'a> {
+    /// Where it has an object.
+    pub(crate) fn key(self, entry: &Entry) -> Path {
+        match (self.1, entry.content) {
+            (Purpose::Move, Content::Block { .. }) => entry.path.clone(),
+            _ => entry.key(),
+        }
+    }
+
+    /// The objects at such keys.
+    pub(crate) fn objects(self) -> LocalBoxStream<'a, Result<ObjectMeta>> {
+        let is_block = |object: &ObjectMeta| {
+            std::future::ready(object.location.parts().nth(3).is_some_and(|part| part.as_ref() == "blocks"))
+        };
+        let blocks = (self.1 == Purpose::Move).then(|| self.0.below("tenants".into()).try_filter(is_block));
+        self.0.below(DATA.into()).chain(stream::iter(blocks).flatten()).boxed_local()
+    }
+
     /// Fails unless the location is empty or has the backups of `source`.
     pub(crate) async fn claim(self, source: &Location) -> Result<()> {
         let location = self.0;
@@ -62,13 +94,7 @@ impl<'a> Repository<'a> {
         }
         // A source that cannot be written is known by its URL.
         let url = Bytes::from(source.to_string());
-        let id = match source.get(&INSTALLATION.into()).await? {
-            Some(id) => id,
-            None => source
-                .create(&INSTALLATION.into(), Ulid::generate().to_string().into())
-                .await
-                .unwrap_or(url.clone()),
-        };
+        let id = installation(source).await?.unwrap_or(url.clone());
         let owner = match location.get(&OWNER.into()).await? {
             Some(owner) => owner,
             None => location.create(&OWNER.into(), id.clone()).await?,

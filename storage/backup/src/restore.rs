@@ -15,7 +15,7 @@ use crate::{
     Location, Progress,
     index::{Content, Entry, Index},
     inventory::PathHash,
-    repository::{INSTALLATION, Repository},
+    repository::{INSTALLATION, Purpose, Repository},
     transfer::{Damage, OBJECTS_AT_ONCE, Origin, Transfers},
     verify::note_damage,
 };
@@ -23,7 +23,7 @@ use crate::{
 /// Names the backup whose restore has begun.
 pub(crate) const RESTORING: &str = "probe/restoring";
 /// A process that fails to start may leave objects here.
-const PROBES: &str = "probe";
+pub(crate) const PROBES: &str = "probe";
 /// A backup of at most this age continues the grace periods of its retention. An older one begins a new one.
 const GRACE_CONTINUES_MS: u64 = 3_600_000;
 
@@ -45,7 +45,7 @@ pub fn restore<'a>(
     progress: &'a Progress,
 ) -> LocalBoxFuture<'a, Result<String>> {
     let work = async move {
-        let repository = Repository(backups);
+        let repository = Repository(backups, Purpose::Backups);
         let numbers = repository.numbers().await?;
         let number = options.number.or(numbers.last().copied()).unwrap_or_default();
         ensure!(numbers.contains(&number), "{backups} has no backup {number}, only {numbers:?}");
@@ -108,16 +108,7 @@ async fn restore_index(
         copied.or_else(skip)?;
     }
     for compressed in &index.manifests {
-        let checkpoint = match repository.checkpoint(compressed).await {
-            Ok(checkpoint) => checkpoint,
-            Err(error) => {
-                skip(error)?;
-                continue;
-            }
-        };
-        let content = Content::State { xxh3: xxh3_64(&checkpoint), since: index.number };
-        let entry = Entry { path: compressed.path.clone(), size: checkpoint.len() as u64, content };
-        transfers.copy(&entry, Origin::Memory(checkpoint.into()), &entry.path).await?;
+        restore_manifest(repository, compressed, transfers).await.or_else(skip)?;
         progress.advance(compressed.size);
     }
     progress.show();
@@ -130,6 +121,17 @@ async fn restore_index(
         ));
     }
     Ok(format!("{index} is restored to {target} and verified\n"))
+}
+
+pub(crate) async fn restore_manifest(
+    repository: Repository<'_>,
+    compressed: &Entry,
+    transfers: &Transfers<'_>,
+) -> Result<()> {
+    let checkpoint = repository.checkpoint(compressed).await?;
+    let content = Content::State { xxh3: xxh3_64(&checkpoint), since: 0 };
+    let entry = Entry { path: compressed.path.clone(), size: checkpoint.len() as u64, content };
+    transfers.copy(&entry, Origin::Memory(checkpoint.into()), &entry.path).await
 }
 
 /// With its old periods, a compactor would at once delete what has expired since the backup. Without any, it waits for a grace period.

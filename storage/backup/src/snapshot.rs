@@ -21,7 +21,7 @@ use crate::{
     Flush, Location, Progress,
     index::{Content, Entry, Index, compress},
     inventory::Inventory,
-    repository::OWNER,
+    repository::{OWNER, Purpose},
     transfer::{Damage, OBJECTS_AT_ONCE, Origin, PART_BYTES, Reader},
 };
 
@@ -34,11 +34,12 @@ const MANIFESTS_AT_ONCE: usize = 4;
 /// How often a directory is read while its newest object keeps being replaced.
 const LISTINGS_MAX: usize = 20;
 
-fn is_omitted(path: &Path) -> bool {
-    // A restore must not revive a session or token that has ended since.
+fn is_omitted(path: &Path, purpose: Purpose) -> bool {
+    // A restore must not revive a session, a token or an alert that has ended since.
     let is_login =
         path.as_ref().starts_with("sessions/") && matches!(path.extension(), Some("session" | "token"));
-    is_login || EPHEMERAL.contains(&path.as_ref())
+    (is_login || path.as_ref() == "handover") && purpose == Purpose::Backups
+        || EPHEMERAL.contains(&path.as_ref())
 }
 
 #[derive(Default)]
@@ -133,7 +134,12 @@ impl<'a> Capture<'a> {
                 return Ok(Vec::new());
             }
             let mut entries = Vec::new();
-            for object in listed.objects.iter().rev().filter(|object| !is_omitted(&object.location)) {
+            for object in listed
+                .objects
+                .iter()
+                .rev()
+                .filter(|object| !is_omitted(&object.location, self.inventory.purpose()))
+            {
                 match self.object(object).await? {
                     Some(entry) => entries.push(entry),
                     // Of an object with versions, the last one counts. If that is gone, the listing lacks its successor.
@@ -142,7 +148,7 @@ impl<'a> Capture<'a> {
                 }
             }
             self.snapshot.lock().others.extend(entries);
-            listed.common_prefixes.retain(|path| !is_omitted(path));
+            listed.common_prefixes.retain(|path| !is_omitted(path, self.inventory.purpose()));
             return Ok(listed.common_prefixes);
         }
         bail!("the objects in {}/{path} change faster than they can be read", self.source)

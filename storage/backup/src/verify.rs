@@ -17,7 +17,7 @@ use crate::{
 /// Returns a line for each backup, oldest first.
 pub fn list(backups: &Location) -> LocalBoxFuture<'_, Result<String>> {
     async move {
-        let repository = Repository(backups);
+        let repository = Repository(backups, crate::repository::Purpose::Backups);
         let mut lines = String::new();
         for number in repository.numbers().await? {
             match repository.index(number).await? {
@@ -33,7 +33,7 @@ pub fn list(backups: &Location) -> LocalBoxFuture<'_, Result<String>> {
 /// Reads every byte of every backup, and returns a line for each. Fails if one is damaged.
 pub fn verify<'a>(backups: &'a Location, progress: &'a Progress) -> LocalBoxFuture<'a, Result<String>> {
     let work = async move {
-        let repository = Repository(backups);
+        let repository = Repository(backups, crate::repository::Purpose::Backups);
         let intact = Mutex::default();
         let mut lines = String::new();
         let mut is_damaged = false;

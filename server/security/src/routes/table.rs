@@ -174,6 +174,8 @@ routes! {
         DROP_BLOCK: POST "/api/v1/admin/blocks/drop" => ADMIN_ALL;
         SHARDS: GET "/api/v1/admin/shards" => ADMIN_ALL;
         CHANGE_SHARDS: POST "/api/v1/admin/shards" => ADMIN_ALL;
+        MOVE_STATUS: GET "/api/v1/admin/move" => ADMIN_ALL;
+        MOVE: POST "/api/v1/admin/move" => ADMIN_ALL;
         // Agents follow it, and it says nothing about a tenant.
         COMPATIBILITY: GET "/api/v1/compatibility" => Access::Known;
     }

@@ -16,7 +16,7 @@ use super::{DATA, Target, ask, ask_within, target, with_target};
 pub const BACKUP: &str = "backup";
 pub const RESTORE: &str = "restore";
 /// A cluster keeps trying to flush for ten minutes.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(15 * 60);
+pub(super) const FLUSH_PATIENCE: Duration = Duration::from_secs(15 * 60);
 
 pub fn commands() -> [Command; 2] {
     let flag = |name, help| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);

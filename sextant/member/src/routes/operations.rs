@@ -27,6 +27,7 @@ pub fn mount(process: &mut Process, overview: &Arc<Overview>) {
         .mount(routes::OVERVIEW, summary)
         .merge(super::cluster::routes())
         .merge(super::shards::routes())
+        .merge(super::moving::routes())
         .mount(routes::READY, ready)
         .mount(routes::HEALTHY, healthy)
         .with_state(overview.clone());

@@ -30,7 +30,7 @@ fn a_querier_lists_the_same_alerts_as_a_ruler() {
     };
     inhibit("B");
     cluster.add("ruler", "ruler", vec![format!("--alertmanager.config-file={}", file.display())]);
-    cluster.add("reader", "querier", Vec::new());
+    cluster.add("reader", "querier", vec!["--querier.read-only".to_owned()]);
     let names = ["ingester-0", "ruler", "reader"];
     names.iter().for_each(|name| cluster.start(name));
     names.iter().for_each(|name| cluster.wait_ready(name));
@@ -59,4 +59,5 @@ fn a_querier_lists_the_same_alerts_as_a_ruler() {
         });
     }
     assert_eq!(querier.get("/alertmanager/api/v2/alerts").0, 404);
+    assert_eq!(querier.post("/loki/api/v1/push", "application/json", "{}".into()).unwrap().0, 404);
 }

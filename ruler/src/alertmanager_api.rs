@@ -1,9 +1,9 @@
-//! Lets a querier's MCP tools list the Alertmanager's alerts, with their causes.
+//! Lets a querier serve the Alertmanager's API, with the causes of alerts.
 
 use std::sync::Arc;
 
 use anyhow::{Error, Result};
-use axum::Router;
+use sextant_alertmanager::Api;
 use sextant_diagnosis::ReaderOf;
 use sextant_kubernetes::RedactionRules;
 use sextant_kv::{Leases, Store};
@@ -11,13 +11,13 @@ use sextant_process::Process;
 
 use crate::{HistoryOf, context::ChangeContext, kubernetes::KnownTenants};
 
-/// A route for callers in this process only. It does no work before its first request.
-pub fn alert_listing(
+/// It does no work before its first request.
+pub fn alertmanager_api(
     process: &mut Process,
     store: Store,
     history_of: HistoryOf,
     reader_of: ReaderOf,
-) -> Result<Router> {
+) -> Result<Api> {
     let external_url = process.config.text("ruler.external_url").trim_end_matches('/').to_owned();
     let known = KnownTenants::default();
     let context = ChangeContext::new(
@@ -40,5 +40,5 @@ pub fn alert_listing(
     });
     let dependencies =
         sextant_alertmanager::Dependencies { store, leases: Leases::alone(), context, external_url };
-    Ok(sextant_alertmanager::alert_listing(process, dependencies))
+    Api::without_dispatch(process, dependencies)
 }
