@@ -34,6 +34,8 @@ LIMITS = "ConfigMap/sextant-single-limits"
 DRAIN = "Job/sextant-drain"
 FILL = "Job/sextant-secrets"
 STOP = "Job/sextant-upgrade"
+CHECK = "Job/sextant-check"
+MOVE = {"Job/sextant-copy", "Job/sextant-move"}
 
 
 class Refused(Exception):
@@ -143,7 +145,7 @@ def upgrades(render: Render, chart: Path, reused: Path, tables: set[str]) -> Res
     yield "a rendering has the same defaults", discarded(offline) == discarded(render({}, chart, ["--is-upgrade"])) == default
     yield "an older pod does not get these limits", "ConfigMap/sextant-limits" not in offline
     confirmed = render({"objectStore": "s3://b", "agents": {"enabled": True}, "upgrade": {"confirmRules": True}}, reused, [])
-    roles = {name.rpartition("-")[2] for name, o in confirmed.items() if "SEXTANT_UPGRADE_CONFIRM_RULES" in str(o)}
+    roles = {name.rpartition("-")[2] for name, o in confirmed.items() if "SEXTANT_UPGRADE_CONFIRM_RULES" in str(o)} - {"check"}
     yield "each role of the backend gets a confirmation", roles == {"ingester", "distributor", "querier", "ruler", "compactor"}
     yield "there is none by default", "CONFIRM_RULES" not in str(offline)
     yield "a volume has a retention by size", "RETENTION_SIZE', 'value': 'auto'" in str(offline)
@@ -232,6 +234,89 @@ def cluster_key(render: Render, chart: Path, reused: Path) -> Results:
         yield f"{more} replaces it", "sextant-cluster-key" not in str(render(values | more, chart, []))
 
 
+def advice_of_job(rendered: dict[str, Object], cluster: dict[str, Object]) -> str:
+    """What the Job that stops an upgrade prints, with the variables that the kubelet would give it."""
+    job, advice = rendered.get(STOP), ""
+    services = [o["metadata"]["name"] for o in cluster.values() if o["kind"] == "Service"]
+    for container in job["spec"]["template"]["spec"]["containers"] if job else []:
+        variables = {f"{name.upper().replace('-', '_')}_SERVICE_HOST" for name in services}
+        for variable in container.get("env", []):
+            source = variable["valueFrom"]["configMapKeyRef"]
+            if source["key"] in cluster.get(f"ConfigMap/{source['name']}", {}).get("data", {}):
+                variables.add(variable["name"])
+        _, installed, in_effect, text = container["args"]
+        advice += text if installed in variables and in_effect not in variables else ""
+    return advice
+
+
+def moves(render: Render, chart: Path) -> Results:
+    """Changes of the backend, by Helm and by Argo CD."""
+    cluster: dict[str, Object] = {}
+    server = api_server(cluster)
+
+    def install(values: Object) -> None:
+        cluster.clear()
+        cluster.update(render(values, chart, online(server, is_upgrade=False)))
+
+    def upgraded(values: Object) -> dict[str, Object]:
+        return render(values, chart, online(server, is_upgrade=True))
+
+    def refusal(values: Object) -> str:
+        try:
+            upgraded(values)
+        except Refused as error:
+            return str(error)
+        return ""
+
+    def is_refused(values: Object, reason: str = "leave its data behind") -> bool:
+        return reason in refusal(values) and reason in advice_of_job(render(values, chart, []), cluster)
+
+    def is_accepted(values: Object) -> bool:
+        return not refusal(values) and not advice_of_job(render(values, chart, []), cluster)
+
+    pilot: Object = {"single": {"retention": "30d", "service": {"type": "LoadBalancer"}}}
+    bucket: Object = {"objectStore": "s3://a"}
+    install(pilot)
+    yield "a bucket alone strands a single process' data", is_refused(pilot | bucket)
+    yield "also if the process stays", is_refused(bucket | {"backend": "single"})
+    yield "so does a backend elsewhere", is_refused({"agents": {"url": "http://a", "clusterName": "a"}})
+    yield "a move that has not run is not done", is_refused(bucket | {"move": "done"})
+    moving = pilot | bucket | {"move": True}
+    moved = upgraded(moving)
+    yield "a move runs both Jobs", is_accepted(moving) and moved.keys() >= MOVE
+    yield "it restarts no agent", all(moved[name] == cluster[name] for name in ["DaemonSet/sextant-node-agent", "Deployment/sextant-cluster-agent"])
+    yield "it keeps the retention", moved["ConfigMap/sextant-limits"]["data"] == cluster[LIMITS]["data"]
+    yield "and the load balancers", {moved[f"Service/sextant-{name}"]["spec"]["type"] for name in ["query", "write"]} == {"LoadBalancer"}
+    cluster.update(moved)
+    yield "it is repeated while the single process exists", upgraded(moving).keys() >= MOVE
+    del cluster["StatefulSet/sextant-single"]
+    yield "and then no more", is_accepted(moving) and not upgraded(moving).keys() & MOVE
+    yield "`done` runs no Job under Argo CD", is_accepted(moving | {"move": "done"}) and not render(moving | {"move": "done"}, chart, []).keys() & MOVE
+    yield "values that lose `move` stop", is_refused(pilot | bucket, "keeps the agents")
+    yield "unless they state what it kept", is_accepted(bucket | {"agents": {"enabled": True}, "limits": {"defaults": {"retention": "1y"}}})
+    install(bucket | {"ebpf": {"tracing": True}})
+    yield "agents do not vanish with another value", "remove the agents" in refusal(bucket)
+    install(bucket)
+    yield "a cluster keeps its bucket", is_refused({"objectStore": "s3://b"}) and is_accepted({"objectStore": "s3://a/"})
+    yield "and does not become a single process", is_refused(bucket | {"backend": "single"})
+    install(bucket | {"backend": "single"})
+    yield "a single process on a bucket has unflushed rows", is_refused(bucket)
+    yield "its move adds no retention and no agents", is_refused(bucket | {"move": True}, "would add")
+    stated = bucket | {"move": True, "single": {"retention": ""}, "agents": {"enabled": False}}
+    yield "once both are stated", is_accepted(stated) and upgraded(stated).keys() >= MOVE and "retention" not in str(upgraded(stated).get(LIMITS))
+
+    monitor: Object = {"backend": "single", "serviceMonitor": {"enabled": True}} | bucket
+    yield "a ServiceMonitor needs its definition", "ServiceMonitor/sextant" in render(monitor, chart, []).keys() - upgraded(monitor).keys()
+    for source, wanted in [("auto", "ScheduleAnyway"), ("label", "DoNotSchedule")]:
+        ingesters = render(bucket | {"zones": {"from": source}}, chart, [])["StatefulSet/sextant-ingester"]
+        yield f"zones from {source} are {wanted}", ingesters["spec"]["template"]["spec"]["topologySpreadConstraints"][0]["whenUnsatisfiable"] == wanted
+    policy: Object = bucket | {"networkPolicy": {"enabled": True, "writersFrom": [{"podSelector": {}}]}}
+    yield "only queriers without credentials are read-only", ["read_only" in str(render(policy | {"auth": {"enabled": has}}, chart, [])) for has in [False, True]] == [True, False]
+    secret = {"alerting": {"alertmanager": {"config": "hidden"}}}
+    yield "the check gets the routes, but not as plain text", "hidden" not in str(render(secret, chart, [])) and "alertmanager.yml" in str(render(secret, chart, [])[CHECK])
+    server.shutdown()
+
+
 def stops(render: Render, chart: Path, directory: Path) -> Results:
     """Upgrades that would give a running release credentials or tenants."""
     cluster: dict[str, Object] = {}
@@ -258,17 +343,7 @@ def stops(render: Render, chart: Path, directory: Path) -> Results:
 
     def by_job(values: Object) -> set[str]:
         """The same for Argo CD, with the variables that the kubelet would give the Job."""
-        job, advice = render(values, chart, []).get(STOP), ""
-        services = [o["metadata"]["name"] for o in cluster.values() if o["kind"] == "Service"]
-        for container in job["spec"]["template"]["spec"]["containers"] if job else []:
-            variables = {f"{name.upper().replace('-', '_')}_SERVICE_HOST" for name in services}
-            for variable in container["env"]:
-                source = variable["valueFrom"]["configMapKeyRef"]
-                if source["key"] in cluster.get(f"ConfigMap/{source['name']}", {}).get("data", {}):
-                    variables.add(variable["name"])
-            _, installed, in_effect, text = container["args"]
-            advice += text if installed in variables and in_effect not in variables else ""
-        return named(advice)
+        return named(advice_of_job(render(values, chart, []), cluster))
 
     def asks(values: Object, wanted: set[str]) -> bool:
         return by_helm(values) == (wanted or None) and by_job(values) == wanted

@@ -1,6 +1,7 @@
 # GKE Standard. Rendered only: this file is validated against the schemas of Kubernetes, but was never installed there.
 #
 # Autopilot forbids the node agent's host volumes. There, set agents.node.enabled=false, which gives up logs and container metrics.
+# A cluster on Autopilot needs gke-autopilot.yaml.
 single:
   persistence: {storageClassName: standard-rwo}
 agents:

@@ -166,7 +166,7 @@ spec:
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
+          whenUnsatisfiable: ScheduleAnyway
           # Otherwise a lost zone counts as the emptiest, and no other may take its replacements.
           nodeTaintsPolicy: Honor
           labelSelector:

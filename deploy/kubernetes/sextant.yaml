@@ -25,7 +25,7 @@ querier:
   cache_disk_bytes: 10240MiB
   spill_max_bytes: 1024MiB
 ruler:
-  external_url: http://sextant-ruler.sextant.svc.cluster.local:9009
+  external_url: http://sextant-query.sextant.svc.cluster.local:9009
 shutdown_timeout: 30s
 upgrade:
   unstated_auth: true

@@ -23,12 +23,15 @@ listenAddress: "[::]"
 #   none     nothing, because the agents send to `agents.url`;
 #   auto     `cluster` with `objectStore`, else `none` with `agents.url`, else `single`.
 backend: auto
+# With true, an upgrade that sets `objectStore` moves the installed single process' data there (docs/operate/move.md). The release keeps
+# its agents, `single.retention` and `single.service`. Afterwards, `done` keeps these too, and runs no Job.
+move: false
 
 single:
   persistence:
     size: 20Gi
     storageClassName: ""
-  # How long data of every kind stays on the volume, unless `limits` say otherwise. Unused with `objectStore`.
+  # How long data of every kind stays on the volume, unless `limits` say otherwise. With `objectStore`, it applies only after a `move`.
   retention: 15d
   # At this size, the largest signal loses its oldest blocks, whatever their age: a size such as 15GiB, off, or auto, which leaves room on the volume.
   # Unused with `objectStore`.
@@ -49,7 +52,7 @@ single:
   priorityClassName: ""
 
 agents:
-  # true, false, or auto: on unless `objectStore` is set without `url` or `ebpf`. The node agent needs the `privileged` Pod Security level.
+  # true, false, or auto: on unless `objectStore` is set without `move`, `url` or `ebpf`. The node agent needs the `privileged` Pod Security level.
   enabled: auto
   # The label `cluster`, which must differ between clusters. Required with `url`; otherwise it defaults to "default".
   clusterName: ""
@@ -239,7 +242,7 @@ receivers:
   # 9411.
   zipkin: false
 
-# Before an upgrade changes anything, a Job checks the new settings with the new image.
+# Before an upgrade changes anything, a Job loads the new settings, limits, credentials, rules and routes with the new image.
 configCheck:
   enabled: true
   # For example, to keep out a sidecar that would never exit. The chart's other Jobs get them too.
@@ -276,7 +279,7 @@ zones:
   #   auto   `label` on Kubernetes 1.35 and newer, else `none`.
   from: auto
   names: []
-  # For `label`: DoNotSchedule enforces an even spread over zones; ScheduleAnyway only prefers it.
+  # For `from: label`: DoNotSchedule enforces an even spread over zones; ScheduleAnyway only prefers it, as `auto` does.
   whenUnsatisfiable: DoNotSchedule
 
 # Additional settings of the backend (docs/reference/configuration.md), as nested YAML. They override the chart's.
@@ -468,6 +471,7 @@ podDisruptionBudget:
 networkPolicy:
   # Denies ingress except from the NetworkPolicyPeers below. An empty writersFrom or readersFrom allows everyone.
   # A single process takes writes and queries on one port, so set both. Rulers admit the readers, and the writers if listed.
+  # Queriers take writes too, unless writersFrom is set and there are no credentials.
   enabled: false
   writersFrom: []
   readersFrom: []
@@ -475,7 +479,7 @@ networkPolicy:
   metricsFrom: []
 
 serviceMonitor:
-  # For the Prometheus operator.
+  # For the Prometheus operator. It is left out if the cluster lacks its definition.
   enabled: false
   interval: 30s
   labels: {}

@@ -132,7 +132,7 @@ audit: 9013
 {{- $url := .url -}}
 {{- if and (eq $root.Values.backend "cluster") (not $url) (not $agents.url) -}}
 {{- if not $root.Values.ruler.enabled }}{{ fail "agents.cluster.alertmanagerConfigs needs ruler.enabled" }}{{ end -}}
-{{- $url = printf "%s://%s-ruler.%s.svc.%s:9009" (include "sextant.scheme" $root) (include "sextant.fullname" $root) $root.Release.Namespace $root.Values.clusterDomain -}}
+{{- $url = include "sextant.alertingUrl" $root -}}
 {{- end -}}
 {{- $_ := set $keys "alertmanager_configs" (dict "enabled" true "url" $url "cluster_wide_namespaces" (join "," .clusterWideNamespaces)) -}}
 {{- end -}}

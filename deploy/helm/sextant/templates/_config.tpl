@@ -18,6 +18,7 @@
   "replication" (int .Values.cluster.replication)
   "peers" (include "sextant.peers" .)) -}}
 {{- $_ := set $config "ingester" (dict "shards" (int .Values.cluster.shards)) -}}
+{{- if and (include "sextant.hasReadOnlyQueriers" .) (not (include "sextant.stated" (list . "querier.read_only"))) }}{{ $_ := set $config "querier" (dict "read_only" true) }}{{ end -}}
 {{- $size := include "sextant.bytes" .Values.querier.cache.size | int64 -}}
 {{- /* A disk cache has a minimum size, so a smaller volume gets none. */ -}}
 {{- include "sextant.deriveSize" (list . $config "querier" "cache_disk_bytes" (ternary (div $size 2) 0 (ge $size 33554432))) -}}
@@ -72,7 +73,7 @@
 {{- $alerting := $root.Values.alerting -}}
 {{- $alertmanager := $alerting.alertmanager -}}
 {{- $keys := dict
-  "ruler.external_url" (default (include "sextant.alertingUrl" $root) $alerting.externalUrl)
+  "ruler.external_url" (default (printf "%s://%s:9009" (include "sextant.scheme" $root) (include "sextant.queryHost" $root)) $alerting.externalUrl)
   "ruler.builtin_rules" (get (dict "true" "on" "on" "on" "false" "off" "off" "off" "agents" "agents") (toString $alerting.builtinRules))
   "ruler.disabled_rules" (join "," $alerting.disabledRules)
   "ruler.tuning" (ternary "" (toJson $alerting.tuning) (empty $alerting.tuning)) -}}
@@ -107,7 +108,7 @@
 {{/* The limits file, or nothing. */}}
 {{- define "sextant.limits" -}}
 {{- $limits := dict -}}
-{{- if and (eq .Values.backend "single") (not .Values.objectStore) -}}
+{{- if or .Values.move (and (eq .Values.backend "single") (not .Values.objectStore)) -}}
 {{- with .Values.single.retention -}}
 {{- $tables := dict "spans" . "profiles" . "resources" . "events" . "audit_writes" . "alerts" . -}}
 {{- $limits = dict "defaults" (dict "retention" . "log_retention" . "table_retention" $tables) -}}

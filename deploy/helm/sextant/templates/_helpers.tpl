@@ -113,9 +113,17 @@ helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace 
 {{- range include "sextant.roles" . | fromYamlArray }}{{ if has . (list "single" "ruler") }}{{ . }}{{ end }}{{ end -}}
 {{- end -}}
 
+{{/* Without credentials, only the network policies keep readers from writing. */}}
+{{- define "sextant.hasReadOnlyQueriers" -}}
+{{- $policy := .Values.networkPolicy -}}
+{{- $isSeparated := and $policy.enabled $policy.writersFrom (include "sextant.isOpen" .) -}}
+{{- $stated := include "sextant.stated" (list . "querier.read_only") -}}
+{{- if and (eq .Values.backend "cluster") (or (eq $stated "true") (and $isSeparated (not $stated))) }}true{{ end -}}
+{{- end -}}
+
 {{/* The base URL of the service that has the Alertmanager, the ruler API and the runbooks. */}}
 {{- define "sextant.alertingUrl" -}}
-{{- $service := printf "%s-%s" (include "sextant.fullname" .) (ternary "query" "ruler" (eq .Values.backend "single")) -}}
+{{- $service := printf "%s-%s" (include "sextant.fullname" .) (ternary "ruler" "query" (not (empty (include "sextant.hasReadOnlyQueriers" .)))) -}}
 {{- printf "%s://%s.%s.svc.%s:9009" (include "sextant.scheme" .) $service .Release.Namespace .Values.clusterDomain -}}
 {{- end -}}
 
@@ -153,4 +161,9 @@ labels:
 {{- if eq .name (printf "SEXTANT_%s" (replace "." "_" $key | upper)) }}{{ $value = default .value .valueFrom }}{{ end -}}
 {{- end -}}
 {{- if not (kindIs "invalid" $value) }}{{ toString $value | lower }}{{ end -}}
+{{- end -}}
+
+{{/* Helm would fail to create a ServiceMonitor. A rendering without the cluster cannot tell. */}}
+{{- define "sextant.lacksMonitorDefinition" -}}
+{{- if and .Values.seesCluster .Chart.IsRoot (not (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/ServiceMonitor")) }}true{{ end -}}
 {{- end -}}

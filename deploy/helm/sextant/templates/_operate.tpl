@@ -85,6 +85,39 @@ image: {{ include "sextant.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 resources:
   requests: {cpu: 10m, memory: 32Mi}
-  limits: {memory: 256Mi}
+  limits: {memory: 512Mi}
 {{ include "sextant.containerDefaults" . }}
+{{- end -}}
+
+{{/* The metadata of what runs before an upgrade. Arguments: root, suffix of the name, weight. */}}
+{{- define "sextant.hook" -}}
+{{ include "sextant.metadata" (list (index . 0) (index . 1) (index . 1)) }}
+annotations:
+  helm.sh/hook: pre-upgrade
+  helm.sh/hook-weight: {{ index . 2 | quote }}
+  helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  helm.sh/hook-output-log-policy: hook-failed
+{{- end -}}
+
+{{/* The Secrets of an admin's token and of the CA, by the name of their directory. */}}
+{{- define "sextant.commandSecrets" -}}
+{{- $secrets := dict -}}
+{{- with include "sextant.adminTokenKey" . -}}
+{{- $_ := set $secrets "auth" (dict "name" (default (include "sextant.tokens" $) $.Values.auth.secret) "key" .) -}}
+{{- end -}}
+{{- with .Values.tls.caKey }}{{ $_ := set $secrets "tls" (dict "name" $.Values.tls.secret "key" .) }}{{ end -}}
+{{- toYaml $secrets -}}
+{{- end -}}
+
+{{/* Their volumes. */}}
+{{- define "sextant.commandVolumes" -}}
+{{- range $volume, $secret := include "sextant.commandSecrets" . | fromYaml }}
+- name: {{ $volume }}
+  secret:
+    secretName: {{ quote $secret.name }}
+    items: [{key: {{ quote $secret.key }}, path: {{ quote $secret.key }}}]
+    defaultMode: 288 # 0440
+    # The command then names a missing file, where the pod would never start.
+    optional: true
+{{- end }}
 {{- end -}}

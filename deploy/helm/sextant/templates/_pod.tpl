@@ -77,7 +77,7 @@ postgres: 9432
 - name: SEXTANT_QUERIER_SPILL_MAX_BYTES
   value: {{ div $size 4 }}MiB
 {{- end }}
-{{- if and (has $role (list "ruler" "single")) $root.Values.alerting.alertmanager.url }}
+{{- if and (has $role (list "ruler" "querier" "single")) $root.Values.alerting.alertmanager.url }}
 - name: SEXTANT_RULER_ALERTMANAGER_URL
   value: {{ quote $root.Values.alerting.alertmanager.url }}
 {{- end }}
@@ -88,7 +88,12 @@ postgres: 9432
 {{- if has $role (list "querier" "single") }}
 {{- include "sextant.commandEnv" (list $root true) }}
 {{- end }}
-{{- with $root.Values.s3 }}
+{{- include "sextant.storeEnv" $root }}
+{{- end -}}
+
+{{/* The variables with which a pod reaches the bucket. */}}
+{{- define "sextant.storeEnv" -}}
+{{- with .Values.s3 }}
 {{- if .existingSecret }}
 - name: SEXTANT_S3_ACCESS_KEY_ID
   valueFrom:
@@ -102,7 +107,7 @@ postgres: 9432
       key: {{ .secretAccessKeyKey }}
 {{- end }}
 {{- end }}
-{{- with $root.Values.extraEnv }}
+{{- with .Values.extraEnv }}
 {{ toYaml . }}
 {{- end }}
 {{- end -}}

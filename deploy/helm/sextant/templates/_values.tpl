@@ -22,8 +22,15 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- end -}}
 {{- $_ := set $v "backend" (ternary "cluster" (ternary "single" "none" (empty $v.agents.url)) (not (empty $v.objectStore))) -}}
 {{- end -}}
-{{- if eq (toString $v.agents.enabled) "auto" -}}
-{{- $_ := set $v.agents "enabled" (or (empty $v.objectStore) (not (empty $v.agents.url)) $v.ebpf.tracing $v.ebpf.profiling) -}}
+{{- if and $v.move (eq $v.backend "cluster") -}}
+{{- /* A load balancer keeps its address. */ -}}
+{{- range $role := list "distributor" "querier" -}}
+{{- if eq (toJson (get $v $role).service) (toJson (get $defaults $role).service) }}{{ $_ := set (get $v $role) "service" $v.single.service }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- $_ := set $v "hasStatedAgents" (ne (toString $v.agents.enabled) "auto") -}}
+{{- if not $v.hasStatedAgents -}}
+{{- $_ := set $v.agents "enabled" (or (empty $v.objectStore) (not (empty $v.move)) (not (empty $v.agents.url)) $v.ebpf.tracing $v.ebpf.profiling) -}}
 {{- end -}}
 {{- if eq (toString $v.ruler.enabled) "auto" -}}
 {{- /* Values that predate the ruler come without its certificate. */ -}}
@@ -31,6 +38,8 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- end -}}
 {{- if eq $v.zones.from "auto" -}}
 {{- $_ := set $v.zones "from" (ternary "none" "label" (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version)) -}}
+{{- /* The nodes may have no zones. */ -}}
+{{- $_ := set $v.zones "whenUnsatisfiable" "ScheduleAnyway" -}}
 {{- end -}}
 {{- $_ := set $v "formerClusterNames" (include "sextant.formerClusterNames" . | fromYamlArray) -}}
 {{- include "sextant.resolveAuth" . -}}
@@ -39,6 +48,7 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- $_ := set $v "seesCluster" (not (empty (lookup "v1" "ConfigMap" .Release.Namespace ""))) -}}
 {{- include "sextant.refuseRemoved" . -}}
 {{- include "sextant.refuseUnstated" . -}}
+{{- include "sextant.refuseStranding" . -}}
 {{- $_ := set $v "isPrepared" true -}}
 {{- end -}}
 {{- end -}}
@@ -51,7 +61,7 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- end -}}
 {{- end -}}
 
-{{/* Rejects values that are meant for a cluster, and the replacement of an installed one. Arguments: root, defaults. */}}
+{{/* Rejects values that are meant for a cluster, and the loss of an installed one's. Arguments: root, defaults. */}}
 {{- define "sextant.validateNoCluster" -}}
 {{- $root := index . 0 -}}
 {{- $defaults := index . 1 -}}
@@ -66,11 +76,14 @@ Completes and validates .Values in place, and resolves each `auto`. Every templa
 {{- fail (printf "%s. zones.names asks for a cluster." $required) -}}
 {{- end -}}
 {{- if and $root.Release.IsUpgrade (lookup "v1" "Service" $root.Release.Namespace (printf "%s-ingester" (include "sextant.fullname" $root))) -}}
-{{- fail (printf "%s. This release is a cluster; pass its values again, or set `backend` to replace it." $required) -}}
+{{- fail (printf "%s. This release is a cluster; pass its values again." $required) -}}
 {{- end -}}
 {{- end -}}
 
 {{- define "sextant.validate" -}}
+{{- if and .Values.move (not (include "sextant.store" .)) -}}
+{{- fail "move needs objectStore, to which the data goes" -}}
+{{- end -}}
 {{- if eq .Values.backend "cluster" -}}
 {{- include "sextant.validateCluster" . -}}
 {{- end -}}

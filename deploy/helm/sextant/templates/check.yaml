@@ -9,14 +9,36 @@
 {{- $_ := set $files.backend "limits.yaml" (include "sextant.limits" $) }}
 {{- end }}
 {{- end }}
+{{- $checked := ternary (include "sextant.checkedFiles" . | fromYaml) dict (has "backend" $parts) }}
+{{- /* A claim may be attached to another node, so only volumes with files come along. */}}
+{{- $extra := dict }}
+{{- range ternary .Values.extraVolumes list (has "backend" $parts) }}
+{{- if or (hasKey . "emptyDir") (and (include "sextant.hasAllSecrets" $) (or .secret .configMap .projected)) }}{{ $_ := set $extra .name . }}{{ end }}
+{{- end }}
+{{- $hasAllFiles := and (include "sextant.hasAllSecrets" .) (eq (len $extra) (len .Values.extraVolumes)) }}
+{{- with $checked.secret }}
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "sextant.hook" (list $ "check" -1) | nindent 2 }}
+data: {{ toJson . }}
+---
+{{- end }}
+{{- with .Values.alerting.ruleFiles }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "sextant.hook" (list $ "check" -1) | nindent 2 }}
+data:
+  {{- range $name, $content := . }}
+  {{ quote $name }}: {{ include "sextant.text" $content | toJson }}
+  {{- end }}
+---
+{{- end }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "sextant.metadata" (list . "check" "check") | nindent 2 }}
-  annotations:
-    helm.sh/hook: pre-upgrade
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-failed
+  {{- include "sextant.hook" (list . "check" 0) | nindent 2 }}
 spec:
   backoffLimit: 0
   # Ends the wait for an image that cannot be pulled.
@@ -42,14 +64,16 @@ spec:
       containers:
         {{- range $part := $parts }}
         - name: {{ $part }}
-          command: [{{ ternary "sextant" "sextant-agent" (eq $part "backend") }}]
+          {{- $env := $.Values.agents.extraEnv }}
+          {{- if eq $part "backend" }}
+          {{- $env = include "sextant.env" (list $ (default "distributor" (include "sextant.alertingRole" $))) | fromYamlArray }}
+          command: [sextant]
+          args: [check, --config=/etc/sextant/config/sextant.yaml{{ if not $hasAllFiles }}, --skip-missing{{ end }}]
+          {{- else }}
+          command: [sextant-agent]
           args: [--config=/etc/sextant/config/sextant.yaml, --print-config]
-          {{- /* Variables from Secrets and ConfigMaps are left out, since this upgrade may create those. */}}
-          {{- $env := list }}
-          {{- range ternary $.Values.extraEnv $.Values.agents.extraEnv (eq $part "backend") }}
-          {{- if and .value (not (contains "$(" (toString .value))) }}{{ $env = append $env . }}{{ end }}
           {{- end }}
-          {{- with $env }}
+          {{- with include "sextant.checkedEnv" (list $ $env) | fromJsonArray }}
           env: {{ toJson . }}
           {{- end }}
           {{- include "sextant.jobContainer" $ | nindent 10 }}
@@ -57,8 +81,29 @@ spec:
             - name: {{ $part }}
               mountPath: /etc/sextant/config
               readOnly: true
+            {{- if eq $part "backend" }}
+            - {name: tmp, mountPath: /tmp}
+            {{- range $directory, $_ := $checked.sources }}
+            - {name: files-{{ $directory }}, mountPath: /etc/sextant/{{ $directory }}, readOnly: true}
+            {{- end }}
+            {{- range $.Values.extraVolumeMounts }}
+            {{- if hasKey $extra .name }}
+            - {{ toJson . }}
+            {{- end }}
+            {{- end }}
+            {{- end }}
         {{- end }}
       volumes:
+        {{- if has "backend" $parts }}
+        - {name: tmp, emptyDir: {}}
+        {{- end }}
+        {{- range $directory, $sources := $checked.sources }}
+        - name: files-{{ $directory }}
+          projected: {defaultMode: 288, sources: {{ toJson $sources }}}
+        {{- end }}
+        {{- range $extra }}
+        - {{ toJson . }}
+        {{- end }}
         {{- range $part, $byName := $files }}
         - name: {{ $part }}
           downwardAPI:

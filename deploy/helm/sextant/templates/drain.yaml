@@ -2,22 +2,13 @@
 {{- if and (eq .Values.backend "cluster") .Release.IsUpgrade }}
 {{- $leaving := include "sextant.leavingIngesters" . | fromYamlArray }}
 {{- if $leaving }}
-{{- $secrets := dict }}
-{{- with include "sextant.adminTokenKey" . }}
-{{- $_ := set $secrets "auth" (dict "name" (default (include "sextant.tokens" $) $.Values.auth.secret) "key" .) }}
-{{- end }}
-{{- with .Values.tls.caKey }}{{ $_ := set $secrets "tls" (dict "name" $.Values.tls.secret "key" .) }}{{ end }}
+{{- $secrets := include "sextant.commandSecrets" . | fromYaml }}
 # A StatefulSet stops all its surplus pods at once, and they may be a shard's majority.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "sextant.metadata" (list . "drain" "drain") | nindent 2 }}
-  annotations:
-    helm.sh/hook: pre-upgrade
-    # After the check of the settings.
-    helm.sh/hook-weight: "1"
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-failed
+  # After the check of the settings.
+  {{- include "sextant.hook" (list . "drain" 1) | nindent 2 }}
 spec:
   backoffLimit: 0
   ttlSecondsAfterFinished: 3600
@@ -51,15 +42,7 @@ spec:
         {{- end }}
       {{- with $secrets }}
       volumes:
-        {{- range $volume, $secret := . }}
-        - name: {{ $volume }}
-          secret:
-            secretName: {{ quote $secret.name }}
-            items: [{key: {{ quote $secret.key }}, path: {{ quote $secret.key }}}]
-            defaultMode: 288 # 0440
-            # The command then names a missing file, where the pod would never start.
-            optional: true
-        {{- end }}
+        {{- include "sextant.commandVolumes" $ | trim | nindent 8 }}
       {{- end }}
 {{- end }}
 {{- end }}

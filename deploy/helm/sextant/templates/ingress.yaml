@@ -3,6 +3,7 @@
 {{- if .enabled }}
 {{- $paths := dict "query" (list "/") }}
 {{- if eq $.Values.backend "cluster" }}
+{{- /* Queriers would take these too, but heavy queries must not slow down writes and alerts. */}}
 {{- $_ := set $paths "write" (list
   "/api/v1/push" "/api/v1/write" "/prometheus/api/v1/push" "/prometheus/api/v1/write" "/loki/api/v1/push" "/api/prom/push"
   "/otlp" "/api/v1/otlp" "/v1" "/v1development" "/api/v1/kubernetes" "/api/v1/ebpf" "/api/v1/cloud" "/api/v1/compatibility"

@@ -1,6 +1,6 @@
 {{- include "sextant.prepare" . }}
 {{- with .Values.serviceMonitor }}
-{{- if and .enabled (ne $.Values.backend "none") }}
+{{- if and .enabled (ne $.Values.backend "none") (not (include "sextant.lacksMonitorDefinition" $)) }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

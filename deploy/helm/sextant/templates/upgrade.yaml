@@ -1,28 +1,34 @@
 {{- include "sextant.prepare" . }}
-{{- if ne .Values.backend "none" }}
 {{- $prefix := include "sextant.fullname" . }}
+{{- if ne .Values.backend "none" }}
 {{- /* As in the binary, tenants must be stated only once, because no value names their default. */}}
-{{- $inEffect := dict "tenants" "true" }}
+{{- $inEffect := dict "tenants" "true" "store" "true" (include "sextant.storeKey" .) "true" }}
+{{- if .Values.move }}{{ $_ := set $inEffect "moved" "true" }}{{ end }}
+{{- if include "sextant.store" . }}{{ $_ := set $inEffect "bucket" "true" }}{{ end }}
 {{- if .Values.auth.enabled }}{{ $_ := set $inEffect "credentials" "true" }}{{ end }}
-# Tells the next upgrade which defaults need not be stated.
+# Tells the next upgrade which defaults need not be stated, and where the data is.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "sextant.metadata" (list . "defaults" "") | nindent 2 }}
 data: {{ toJson $inEffect }}
-{{- $unstated := ternary dict (include "sextant.unstatedDefaults" . | fromYaml) .Values.seesCluster }}
+{{- end }}
+{{- $stops := dict }}
+{{- if not .Values.seesCluster }}
+{{- $stops = include "sextant.strandingStops" . | fromYaml }}
+{{- range $key, $advice := include "sextant.unstatedDefaults" . | fromYaml }}
+{{- $installed := printf "%s_WRITE_SERVICE_HOST" (replace "-" "_" $prefix | upper) }}
+{{- $_ := set $stops $key (dict "args" (list $installed "IS_IN_EFFECT" $advice) "env" (dict "IS_IN_EFFECT" $key)) }}
+{{- end }}
+{{- end }}
 {{- $record := include "sextant.recordToCheck" . }}
-{{- if and (or $unstated $record) .Values.configCheck.enabled }}
+{{- if and (or $stops $record) .Values.configCheck.enabled }}
 ---
-# It fails if a backend is installed that lacks a new default, and the values do not state that setting. Argo CD runs it before each sync.
+# It fails if the values would strand an installed backend's data, or give it a new default that they do not state. Argo CD runs it before each sync.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "sextant.metadata" (list . "upgrade" "upgrade") | nindent 2 }}
-  annotations:
-    helm.sh/hook: pre-upgrade
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-failed
+  {{- include "sextant.hook" (list . "upgrade" 0) | nindent 2 }}
 spec:
   backoffLimit: 0
   activeDeadlineSeconds: 280
@@ -41,14 +47,18 @@ spec:
       enableServiceLinks: true
       {{- include "sextant.jobPod" . | nindent 6 }}
       containers:
-        {{- range $key, $advice := $unstated }}
-        - name: {{ $key }}
+        {{- range $name, $stop := $stops }}
+        - name: {{ $name }}
           command: [sextant-agent]
-          args: {{ list "stop-upgrade" (printf "%s_WRITE_SERVICE_HOST" (replace "-" "_" $prefix | upper)) "IS_IN_EFFECT" $advice | toJson }}
+          args: {{ prepend $stop.args "stop-upgrade" | toJson }}
+          {{- with $stop.env }}
           env:
-            - name: IS_IN_EFFECT
+            {{- range $variable, $key := . }}
+            - name: {{ $variable }}
               valueFrom:
                 configMapKeyRef: {name: {{ $prefix }}-defaults, key: {{ $key }}, optional: true}
+            {{- end }}
+          {{- end }}
           {{- include "sextant.jobContainer" $ | nindent 10 }}
         {{- end }}
         {{- with $record }}
@@ -63,5 +73,4 @@ spec:
           secret:
             secretName: {{ . }}
         {{- end }}
-{{- end }}
 {{- end }}

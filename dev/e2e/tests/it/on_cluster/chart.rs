@@ -2,6 +2,7 @@
 
 mod cluster;
 mod ledger;
+mod moving;
 
 use std::{
     fs::File,

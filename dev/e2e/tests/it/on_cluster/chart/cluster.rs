@@ -24,7 +24,7 @@ fn a_cluster_keeps_every_row_while_it_is_operated_by_the_manual() {
     ledger.start(admin("write"));
     ledger.check(&api);
     assert!(Api(release.url("query")).promql("ledger").unwrap_err().contains("error: 401"));
-    shows_the_alert(&admin("ruler"));
+    shows_the_alert(&api);
     // It fails unless the queriers accept each other's certificates.
     eventually(|| {
         let plan = api.get("/api/v1/explain", &[("query", "sum(ledger)"), ("analyze", "true")])?;
