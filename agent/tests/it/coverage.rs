@@ -226,7 +226,7 @@ fn a_components_monitor_covers_nothing_until_it_has_answered() {
     // The double does not speak TLS.
     monitor("https");
     let _agents = start(&cluster, &["--agent.state.enabled=false", "--agent.scrape.components=coredns"]);
-    expect(&cluster, "up", &["job"], &["coredns", "kube-dns"]);
+    expect(&cluster, "up", &["job"], &["coredns", "kube-dns", "node-exporter"]);
     expect(&cluster, "coredns_build_info", &["job"], &["coredns"]);
     monitor("http");
     expect(&cluster, "coredns_build_info", &["job"], &["kube-dns"]);

@@ -75,7 +75,10 @@ fn a_move_that_is_killed_at_each_step_keeps_every_row_and_the_alerting_state() {
     for fault in
         ["backup.copy=abort@3", "backup.before_commit=abort", "move.paused=abort", "move.copied=abort"]
     {
-        write(&single);
+        // That one finds the rows of the first still to be copied.
+        if fault != "backup.before_commit=abort" {
+            write(&single);
+        }
         single.flush(true);
         assert!(!run_move(&single, &bucket, &[], fault).0, "{fault}");
         let is_paused = fault.starts_with("move");
@@ -88,6 +91,7 @@ fn a_move_that_is_killed_at_each_step_keeps_every_row_and_the_alerting_state() {
         drop(single);
         single = Sextant::start(folder.path(), &FLAGS, None);
     }
+    write(&single);
     let (is_done, said) = run_move(&single, &bucket, &["--copy-only"], "");
     assert!(is_done && said.contains("100%") && accepts_rows(&single), "{said}");
     write(&single);
