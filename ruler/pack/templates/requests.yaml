@@ -60,7 +60,7 @@ groups:
         # The mean, since many frameworks have no buckets. It must have risen in the last minute and before the last two, so that one burst
         # does not fire. That rise also tells the present latency before it fills the window.
         # A far greater rise needs a minute less, since a stall of 20 seconds cannot raise the mean of five minutes to 2 seconds.
-        # A few long requests raise the mean too. So the 95th percentile must reach the mean, or rise half as much, unless it is at the last bound.
+        # A few long requests raise the mean too. So the 95th percentile must be 1.5 times the mean, or rise half as much, unless it is at the last bound.
         # Without a percentile of 60 requests, it takes more than two requests can cause: three rises, or 13 minutes. The last two rises
         # are of the total time, since fewer requests also raise the mean, and the first one must not be tiny beside them.
         # The lower quartile of an hour soon includes the incident, so the last lines keep the alert.
@@ -92,7 +92,7 @@ groups:
               or min_over_time(sextant:request_latency_seconds:mean5m[13m]) > 4.5 * quantile_over_time(0.25, sextant:request_latency_seconds:mean5m[1h])
             )
             unless (
-              sextant:service_latency_seconds:p95_5m < 16 < sextant:request_latency_seconds:mean5m
+              sextant:service_latency_seconds:p95_5m < 16 < 1.5 * sextant:request_latency_seconds:mean5m
               and sextant:service_latency_seconds:p95_5m / quantile_over_time(0.25, sextant:service_latency_seconds:p95_5m[1h])
                 < 0.5 * sextant:request_latency_seconds:mean5m / quantile_over_time(0.25, sextant:request_latency_seconds:mean5m[1h])
               # if scraped
