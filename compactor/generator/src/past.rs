@@ -19,7 +19,7 @@ const STEP_MS: i64 = 15_000;
 /// The pairs of this many rounds have distinct timestamps in a step. They fill its first five seconds.
 const SLOTS: u32 = 2500;
 /// The totals of one family that may wait to be written.
-pub(crate) const TOTALS_MAX: usize = 25_000;
+pub(crate) const TOTALS_MAX: usize = 100_000;
 
 /// How much a round takes on. Late spans can make about one total each, so a backlog must be read in smaller steps.
 #[derive(Clone, Copy, Serialize, Deserialize)]

@@ -26,7 +26,7 @@ const REQUEST_SETS: usize = 100;
 /// Requests in flight. One after the other, the hundreds of a fleet would wait for the WAL for longer than a round.
 const REQUESTS_MAX: usize = 8;
 /// The most totals of the past take this many writes, with the rounds of other tenants between them.
-const PAST_SLICES: usize = 20;
+const PAST_SLICES: usize = 50;
 /// A family with fewer sets is not worth a call.
 const DIVIDED_SETS_MIN: usize = 500;
 /// A worker's part of the sets. The tenant's generator has one less for each worker, since it also adds up and commits.
