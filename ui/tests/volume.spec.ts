@@ -125,7 +125,9 @@ test('totals by team, the stored bytes, and the size at full retention', async (
   });
   const now = Date.now();
   await server.pushMetrics(
-    ['shop', 'cart'].map((namespace) => gauge('sextant:namespace_team:info', { ...SHOP, namespace, team: MARKUP })),
+    ['shop', 'cart'].map((namespace) =>
+      gauge('sextant:namespace_team:info', { ...SHOP, namespace, team: MARKUP }),
+    ),
   );
   for (const namespace of ['shop', 'cart', 'other']) {
     await server.pushLogs({ ...SHOP, namespace }, [

@@ -44,7 +44,8 @@ function projected({ storedBytesPerDay, retentionMs }: Signal): number | undefin
 /** Signals with too few blocks for a rate count as they are, so that a rare one does not hide the total. */
 function projectedTotal(signals: Signal[], share: (signal: Signal) => number): number | undefined {
   if (!signals.some((signal) => projected(signal) !== undefined)) return undefined;
-  const each = (signal: Signal) => (signal.storedBytesPerDay === null ? signal.storedBytes : projected(signal));
+  const each = (signal: Signal) =>
+    signal.storedBytesPerDay === null ? signal.storedBytes : projected(signal);
   return total(
     signals.filter(share).map((signal) => {
       const bytes = each(signal);
@@ -72,7 +73,11 @@ function teamsOf(received: Sample[], owners: Sample[], signals: Signal[] | undef
   });
 }
 
-function bytesColumn<Row>(title: string, value: (row: Row) => number | undefined, optional = false): Column<Row> {
+function bytesColumn<Row>(
+  title: string,
+  value: (row: Row) => number | undefined,
+  optional = false,
+): Column<Row> {
   return { title, unit: 'bytes', width: title.length > 10 ? 150 : 90, value, optional };
 }
 
@@ -123,7 +128,10 @@ export function Totals() {
     const { from, to } = elapsed(context.range);
     const range = durationText(Math.max(to - from, MINUTE));
     return Promise.all([
-      promql.instant(context, `sum by (cluster, namespace, signal) (increase(sextant_usage_bytes_total[${range}]))`),
+      promql.instant(
+        context,
+        `sum by (cluster, namespace, signal) (increase(sextant_usage_bytes_total[${range}]))`,
+      ),
       promql.instant(
         context,
         `sextant:namespace_team:info or on (cluster, namespace) last_over_time(sextant:namespace_team:info[${range}])`,
@@ -135,11 +143,26 @@ export function Totals() {
     <div className={signals ? 'columns-2' : undefined}>
       {signals && (
         <Panel title="Storage" note={storedNote(signals)} flush>
-          <Table label="Signals" rows={signals} columns={SIGNAL_COLUMNS} sortParam="signals" defaultSort="-Stored" maxHeight={320} />
+          <Table
+            label="Signals"
+            rows={signals}
+            columns={SIGNAL_COLUMNS}
+            sortParam="signals"
+            defaultSort="-Stored"
+            maxHeight={320}
+          />
         </Panel>
       )}
-      <Panel title="Teams" note={received > 0 && `${formatValue(received, 'bytes')} received before compression`} flush>
-        <Async of={sent} isEmpty={([rows]) => !rows.length} empty={<NoData title="No volume was counted in this range" />}>
+      <Panel
+        title="Teams"
+        note={received > 0 && `${formatValue(received, 'bytes')} received before compression`}
+        flush
+      >
+        <Async
+          of={sent}
+          isEmpty={([rows]) => !rows.length}
+          empty={<NoData title="No volume was counted in this range" />}
+        >
           {([rows, owners]) => (
             <Table
               label="Teams"
