@@ -1,6 +1,6 @@
 //! Refuses the writes to a single process while its last rows move to another store, and after they have (ADR 49).
 //!
-//! A write looks again after it is applied. So each acknowledged one precedes the pause, and the flush within that.
+//! A write checks again after it is applied. So each acknowledged write precedes the pause, and thus the last flush.
 
 use std::{
     fs, io,

@@ -20,7 +20,7 @@ pub fn command() -> Command {
     let skip_missing = Arg::new(SKIP_MISSING)
         .long(SKIP_MISSING)
         .action(ArgAction::SetTrue)
-        .help("Leave out the settings whose files do not exist here, such as secrets in CI");
+        .help("Skip the settings whose files do not exist here, such as secrets in CI");
     Command::new(NAME)
         .about("Check all that a start would load: settings, limits, credentials, rules and routes")
         .arg(skip_missing)

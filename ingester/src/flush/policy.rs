@@ -4,6 +4,7 @@
 //! allows a checkpoint.
 
 use std::{
+    collections::HashSet,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -133,16 +134,11 @@ impl Flusher {
         let candidate = shard.head().checkpoint_candidate().and_then(|g| g.end());
         let may_drop = |g: &Generation| g.end() != candidate || candidate <= Some(shard.checkpointed());
         let mut dropped = shard.head().drop_released(self.config.drop_grace.min(most), may_drop);
-        // A backfill flushes many times within the grace.
-        let released =
-            Vec::from_iter(shard.head().sealed().iter().filter(|g| g.released().is_some()).cloned());
-        let is_flushed_again = |g: &Generation| {
-            let later = || released.iter().filter(|later| later.end() > g.end());
-            g.partitions()
-                .iter()
-                .all(|p| later().any(|later| later.partitions().iter().any(|q| q.key == p.key)))
-        };
-        dropped += shard.head().drop_released(FULL_GRACE, |g| may_drop(g) && is_flushed_again(g));
+        let superseded = superseded(shard);
+        if !superseded.is_empty() {
+            dropped +=
+                shard.head().drop_released(FULL_GRACE, |g| may_drop(g) && superseded.contains(&g.end()));
+        }
         if is_overtaken {
             dropped += shard.head().drop_released(OVERTAKEN_GRACE, |g| may_drop(g) && g.log_memory() > 0);
         }
@@ -151,4 +147,17 @@ impl Flusher {
         }
         is_overtaken || most <= FULL_GRACE
     }
+}
+
+/// The ends of the released generations whose partitions were all flushed again. A backfill has many within the grace period.
+fn superseded(shard: &Shard) -> HashSet<Option<u64>> {
+    let (mut flushed_later, mut ends) = (HashSet::new(), HashSet::new());
+    for generation in shard.head().sealed().iter().rev().filter(|g| g.released().is_some()) {
+        let (partitions, before) = (generation.partitions(), flushed_later.len());
+        flushed_later.extend(partitions.iter().map(|partition| partition.key.clone()));
+        if !partitions.is_empty() && flushed_later.len() == before {
+            ends.insert(generation.end());
+        }
+    }
+    ends
 }

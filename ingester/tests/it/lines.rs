@@ -223,3 +223,28 @@ async fn small_flushes_stay_readable_for_an_older_manifest() {
     assert_eq!(bench.ingester.usage(ShardId(0), request).await.unwrap()[0].rows, 60);
     bench.ingester.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_last_flush_stays_readable_for_the_whole_grace_period() {
+    let dir = tempfile::tempdir().unwrap();
+    let quick = IngesterConfig {
+        flush_check_interval: std::time::Duration::from_millis(5),
+        drop_grace: IngesterConfig::default().drop_grace,
+        ..config(dir.path())
+    };
+    let bench = Bench::open(quick, &dir.path().join("objects")).await;
+    for t in 0..3 {
+        bench.ingester.append(ShardId(0), large_batch(t)).await.unwrap();
+        bench.ingester.flush_now().await.unwrap();
+    }
+    let group = bench.ingester.group(ShardId(0)).unwrap();
+    for _ in 0..600 {
+        if group.state_machine().head().sealed().len() == 1 {
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    tokio::time::sleep(std::time::Duration::from_millis(1200)).await;
+    assert_eq!(group.state_machine().head().sealed().len(), 1);
+    bench.ingester.shutdown().await;
+}

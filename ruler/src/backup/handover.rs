@@ -1,6 +1,6 @@
-//! Carries alerts and the log of notifications through a move, so that nothing pages again, and what ends meanwhile is resolved.
+//! Transfers the alerts and the notification log during a move, so that nothing pages again, and what ends meanwhile is resolved.
 //!
-//! The tenants' copies have what was uploaded. This object has the rest, which rulers would otherwise build anew.
+//! Each tenant's backup has its rules, receivers and silences. This object has the runtime state, which rulers would otherwise rebuild.
 
 use object_store::{Error, ObjectStoreExt, path::Path};
 use sextant_kv::{COMMIT_BYTES_MAX, KvError, Table};
